@@ -6,7 +6,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// WriteCatalog is MultiWrite on the catalog.
+// WriteCatalog applies writes to the catalog atomically, as MultiWrite does for other shards.
 func (h *Host) WriteCatalog(ctx context.Context, writes []base.Write) ([]base.Result, error) {
 	d := h.newDraft(base.RequestID{})
 	d.Together(writes, base.CatalogShard)

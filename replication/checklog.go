@@ -16,9 +16,9 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// CheckRaftLog reads the whole raft log of a directory that is not open, if it has one. The error wraps
-// ErrCorrupt if it is damaged, or missing in a directory of a cluster. dir is that of RaftConfig, below the data directory.
-// checkMark judges the mark of a log that is otherwise sound.
+// CheckRaftLog reads the whole Raft log of a data directory that is not open, if it has a log. The error wraps ErrCorrupt if
+// the log is corrupt, or if a cluster's directory has no log. dir is RaftConfig.Dir, relative to the data directory. If the log
+// is intact, checkMark validates the number that Host.MarkLog last stored in it.
 func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string, checkMark func(uint64) error) (err error) {
 	fsys := of.FS()
 	dir = fsys.PathJoin(of.Path(), dir)
@@ -63,11 +63,12 @@ func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string, checkMar
 	return cmp.Or(raftnode.CheckNotForked(fsys, dir+notesSuffix), checkMark(mark))
 }
 
-// checkLogMatchesData returns ErrCorrupt if the data of a replica are newer or older than its log, so that it would not start.
+// checkLogMatchesData returns ErrCorrupt if a replica could not start, because its data is ahead of the end of its log, or
+// ends before the log begins.
 func checkLogMatchesData(of *storage.Offline, dir string, r logstore.ReplicaLog) error {
 	group := raftnode.GroupOf(r.ShardID)
 	at, err := kvfsm.PositionIn(of.Snapshot, group)
-	if errors.Is(err, base.ErrUnavailable) { // a copy was being installed, and is again at the next start
+	if errors.Is(err, base.ErrUnavailable) { // a snapshot was being installed, and the next start installs it again
 		return nil
 	}
 	if err == nil && at.Index > r.Last {

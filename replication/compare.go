@@ -16,7 +16,8 @@ import (
 // Checker compares the replicas of shards: see internal/consistency.
 type Checker = consistency.Checker
 
-// CheckFindings describes the replicas of a directory that comparisons have found to differ; "" if there are none.
+// CheckFindings describes the replicas in a directory that a comparison found to differ from their peers. It returns "" if
+// there are none.
 func CheckFindings(of *storage.Offline) (problem string, err error) {
 	found, err := consistency.FindingsIn(of.Snapshot)
 	return found.Problem(), err
@@ -41,8 +42,10 @@ func (h *Host) handleDigest(ctx context.Context, q *transport.Request, send func
 	return h.Checker.HandleDigest(ctx, q, send)
 }
 
-// leavesToNextLeader reports whether an entry has to wait until this node has handed over. Callers get the results of the leader, and an
-// outvoted leader could acknowledge a write that the majority refuses. Markers and the ends of transactions go on.
+// leavesToNextLeader reports whether an entry must wait until this node has transferred leadership, because the node is
+// outvoted: a comparison found that its data differs from that of the majority. Callers get the leader's results, so such a
+// leader could acknowledge a write that the majority refuses. Comparison markers and the steps that finish transactions need
+// not wait.
 func (g *groupLog) leavesToNextLeader(entry []byte) bool {
 	if !g.Avoided() {
 		return false
@@ -53,26 +56,27 @@ func (g *groupLog) leavesToNextLeader(entry []byte) bool {
 	})
 }
 
-// withholdsCopy reports whether this node must send no copy of a group. An outvoted shard is never sent, also if the group cannot
-// write without it: a second wrong copy would outvote the right one.
+// withholdsCopy reports whether this node must not send a snapshot of a group. A shard that differs from the majority is never
+// sent, even if the group cannot accept writes without it, because two wrong replicas would outvote the correct one.
 func (h *Host) withholdsCopy(g *groupLog) bool {
 	r := g.Replica.Load()
 	isOutvoted := func(m *kvfsm.Machine) bool { return h.Checker.IsOutvoted(m.Shard()) }
 	return g.Avoided() || r != nil && slices.ContainsFunc(r.Group.Machines(), isOutvoted)
 }
 
-// noteOutvotedLeaders starts the time in which an outvoted node has to hand over the shards that it leads. Otherwise the first
-// request would start it, and wait for all of it.
+// noteOutvotedLeaders starts the grace period in which an outvoted node must transfer the leadership of its groups. Otherwise
+// the first request would start that period, and would have to wait for all of it.
 func (h *Host) noteOutvotedLeaders() {
 	if !h.Outvoted.Load() {
 		return
 	}
 	for _, s := range h.Shards {
-		h.raft.groupOf(s.ID).Avoided() // the first call in a term notes the time
+		h.raft.groupOf(s.ID).Avoided() // the first call in a term starts the grace period
 	}
 }
 
-// AvoidOutvoted sends readers to other nodes while this node is outvoted. A replica that catches up during the call is left for the next call.
+// AvoidOutvoted redirects readers to other nodes while this node is outvoted, which means that its data differs from that of
+// the majority. A replica that catches up during the call is handled by the next call.
 func (h *Host) AvoidOutvoted() {
 	if !h.Outvoted.Load() {
 		return

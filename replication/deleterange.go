@@ -18,15 +18,18 @@ import (
 )
 
 const (
-	// fewKeys is up to how many keys are deleted one by one: reads near them have to step over each deleted range.
+	// fewKeys is the largest number of keys that are deleted one by one instead of with a range tombstone. Range tombstones slow
+	// down nearby reads, which have to step over each of them.
 	fewKeys = 256
-	// maxParallelDeletes is how many shards delete their part of a range at a time, maxParallelPrimaries how many primaries.
+	// maxParallelDeletes bounds the shards that delete their part of a range concurrently, and maxParallelPrimaries bounds the
+	// primaries that are deleted concurrently.
 	maxParallelDeletes   = 8
 	maxParallelPrimaries = 64
 )
 
-// DeleteRange removes all keys of a range: those of one primary at once. If only some primaries may be gone, the error is
-// base.ErrIndeterminate, whatever has stopped the others. Reserved keys stay, unless the range names them.
+// DeleteRange removes all keys of a range. The keys of each primary are removed atomically. If the call fails after it may have
+// removed some primaries, the error is base.ErrIndeterminate, regardless of the cause. Reserved keys are kept, unless the range
+// names them explicitly.
 func (h *Host) DeleteRange(ctx context.Context, r base.Range, id base.RequestID) error {
 	if _, single := r.SinglePrimary(); single {
 		_, err := h.DeleteInPrimary(ctx, r, id)
@@ -53,17 +56,17 @@ func (h *Host) DeleteRange(ctx context.Context, r base.Range, id base.RequestID)
 	return nil
 }
 
-// deletion is a call of DeleteRange for several primaries. It begins no command after an error, since each might wait for a timeout of
-// its own.
+// deletion is the state of a DeleteRange call that spans several primaries. It starts no further command after an error,
+// because each command might wait for its own timeout.
 type deletion struct {
 	h       *Host
 	r       base.Range  // the part that is being deleted
 	watched atomic.Bool // a shard has refused the range, see kvfsm.Machine.deleteRange
-	touched atomic.Bool // a command has deleted its keys, or may have
+	touched atomic.Bool // some command has deleted keys, or may have
 	failed  atomic.Bool
 }
 
-// run makes one command, unless another one has failed.
+// run executes one command, unless an earlier command has failed.
 func (d *deletion) run(command func() error) error {
 	if d.failed.Load() {
 		return nil
@@ -74,7 +77,7 @@ func (d *deletion) run(command func() error) error {
 	return err
 }
 
-// byShard has each shard remove its part of the range.
+// byShard removes the range with one clearShard call for each shard.
 func (d *deletion) byShard(ctx context.Context, shards []base.ShardID) error {
 	var all errgroup.Group
 	all.SetLimit(d.h.parallel(maxParallelDeletes))
@@ -104,8 +107,8 @@ func (d *deletion) clearShard(ctx context.Context, shard base.ShardID) error {
 	return nil
 }
 
-// byPrimary removes the primaries that the range has now, each by itself. One scan finds them all, so that the call ends however fast
-// others add primaries. Only a cluster that is not finalized needs it.
+// byPrimary removes the primaries that are currently in the range, one command for each. A single scan finds them all, so the
+// call terminates however fast other callers add primaries. Only a cluster whose upgrade is not finalized needs this fallback.
 func (d *deletion) byPrimary(ctx context.Context) error {
 	var all errgroup.Group
 	all.SetLimit(d.h.parallel(maxParallelPrimaries))
@@ -136,7 +139,7 @@ func (h *Host) DeleteInPrimary(ctx context.Context, r base.Range, id base.Reques
 	return h.deleteAtOnce(ctx, r, id)
 }
 
-// deleteAtOnce removes the keys of a range within one primary.
+// deleteAtOnce atomically removes the keys of a range within one primary.
 func (h *Host) deleteAtOnce(ctx context.Context, r base.Range, id base.RequestID) (base.Version, error) {
 	if id.IsZero() {
 		version, err := h.deleteFew(ctx, r)
@@ -169,8 +172,8 @@ func (h *Host) deleteOnShard(ctx context.Context, shard base.ShardID, r base.Ran
 	return &txn.Result, inflight.Refusal(&txn.Result, func(int) *base.Write { return nil })
 }
 
-// DeleteRange removes the keys of a range one by one, at most so many. After an error it has removed none. Reserved keys stay,
-// unless the range names them.
+// DeleteRange buffers a delete for each key in a range, and fails if the range has more than most keys. After an error, it has
+// buffered nothing. Reserved keys are kept, unless the range names them explicitly.
 func (tx *Tx) DeleteRange(r base.Range, most int) error {
 	if tx.readOnly {
 		return errReadOnly
@@ -192,7 +195,7 @@ func (tx *Tx) DeleteRange(r base.Range, most int) error {
 		}
 	}
 	err := tx.WriteAll(deletes)
-	if err == nil && len(deletes) > 0 { // so the limit on writes bounds the list
+	if err == nil && len(deletes) > 0 { // empty ranges are left out, so the limit on writes also bounds tx.deleted
 		tx.deleted = append(tx.deleted, r)
 	}
 	return err

@@ -1,6 +1,6 @@
 // Package replication runs the shards of a node. It orders each shard's commands,
 // applies them to the shard's state machine, and serves reads consistent with that
-// order. Applications should use package cache instead.
+// order.
 //
 // This package is not a stable API. Applications use package cache.
 //
@@ -25,6 +25,7 @@
 // # Lock order
 //
 // Acquire raftLog.changing (held while a replica is started or removed), then
-// groupLog.mu, then inflight.Tasks.mu. All other locks are leaves. Only changing
-// and historyRoom.mu may be held while calling storage, Raft or another node.
+// groupLog.mu, then inflight.Tasks.mu. All other locks are leaves. Only
+// raftLog.changing and historyRoom.mu may be held while calling storage, Raft or
+// another node.
 package replication

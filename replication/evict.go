@@ -16,7 +16,7 @@ import (
 // evictionPage is how many items a scan for eviction reads at a time.
 const evictionPage = 1024
 
-// EvictionShards returns the shards as Host.Evictor needs them.
+// EvictionShards returns the interface through which Host.Evictor accesses the shards.
 func (h *Host) EvictionShards() eviction.Shards { return evictionShards{h} }
 
 type evictionShards struct{ h *Host }
@@ -92,8 +92,9 @@ func (s evictionShards) Get(_ context.Context, shard base.ShardID, key base.Key)
 	return base.Item{Key: key, Value: rec.Value, Version: rec.Version}, nil
 }
 
-// Evict implements eviction.Shards. The command is a sweep. It also has each whole primary as a range that was read, so that a
-// primary which has gained an item is not left half there. One such change refuses the command, which is then split.
+// Evict implements eviction.Shards. It proposes a sweep command. For each primary that is evicted as a whole, the command also
+// requires that the primary is unchanged, so that one which has gained an item is not left half evicted. A single changed
+// primary fails the whole command, which is then split in two and retried.
 func (s evictionShards) Evict(ctx context.Context, shard base.ShardID, victims []eviction.Victim) error {
 	if s.h.raft != nil && !(shards{s.h.raft}).HotFormatRaised() {
 		return fmt.Errorf("%w: eviction requires all nodes to be upgraded", base.ErrUnavailable)
@@ -105,10 +106,11 @@ func (s evictionShards) Evict(ctx context.Context, shard base.ShardID, victims [
 	return s.evict(ctx, shard, all)
 }
 
-// EvictPrimary implements eviction.Shards. The command carries the deadline of ctx, because it may outlive the call and its rule.
+// EvictPrimary implements eviction.Shards. The command carries the deadline of ctx, because it could otherwise be applied after
+// the call has returned and the eviction rule has been removed.
 func (s evictionShards) EvictPrimary(ctx context.Context, shard base.ShardID, primary string) error {
 	now := s.h.Now()
-	if replica := s.h.Shard(shard).Replica(); replica != nil { // its clock may be ahead
+	if replica := s.h.Shard(shard).Replica(); replica != nil { // the shard's clock may be ahead of this node's
 		now = base.Version(s.h.ExpiryTime(replica)).Time()
 	}
 	var until base.Version
@@ -132,7 +134,7 @@ func (s evictionShards) evict(ctx context.Context, shard base.ShardID, victims [
 	}
 	if txn.Result.Status == logentry.StatusApplied {
 		for _, v := range victims {
-			if v.Removed = v.Whole && s.h.raft == nil; !v.Removed { // else a lock or a newer version may have spared it
+			if v.Removed = v.Whole && s.h.raft == nil; !v.Removed { // otherwise look it up: a lock or a newer version may have kept the item
 				head, err := s.h.Shard(shard).Space.Head(v.Items[0].Key)
 				v.Removed = err == nil && !head.Exists()
 			}
@@ -180,7 +182,7 @@ func primaryRead(v *eviction.Victim) logentry.RangeRead {
 	return logentry.RangeRead{Range: base.Primary(v.Items[0].Key.Primary), Digest: digest.Sum()}
 }
 
-// throttle delays a transaction whose writes would outrun an eviction.
+// throttle delays a transaction if writes are adding data faster than eviction removes it.
 func (h *Host) throttle(ctx context.Context, txn *logentry.Txn) error {
 	for i := range txn.Parts {
 		if waited, err := h.Evictor.Throttle(ctx, txn.Parts[i].Command.Writes); waited || err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // RecordPolicy adds the encoded roles and eviction rules to the changes that the archiver uploads. It has no effect while no
-// archiver watches, or before the upgrade is finalized.
+// archiver is watching, or before the upgrade is finalized.
 func (h *Host) RecordPolicy(ctx context.Context, policy []byte) error {
 	if !h.Finalized() {
 		return nil
@@ -29,8 +29,8 @@ func RecordedPolicy(c *storage.Change) (policy []byte, ok bool) {
 	return c.Record.Value, c.Key == record.Change(c.Version).Key
 }
 
-// ChangeOfItems returns what an archived change does to items. A record of a range deletion on the given shard becomes an
-// EventDeleteRange, any other record nil, and everything else is returned unchanged.
+// ChangeOfItems returns the effect of an archived change on items. An ordinary change is returned as it is. A feed record of a
+// range deletion on the given shard becomes an EventDeleteRange, and any other feed record becomes nil.
 func ChangeOfItems(c *storage.Change, shard base.ShardID, shards int) (*storage.Change, error) {
 	if !base.IsFeedRecord(c.Kind, c.Key) {
 		return c, nil
@@ -42,8 +42,8 @@ func ChangeOfItems(c *storage.Change, shard base.ShardID, shards int) (*storage.
 	return &storage.Change{Kind: base.EventDeleteRange, Version: c.Version, Key: record.Range.Start, End: record.Range.End}, nil
 }
 
-// DecodeChange returns what an archived change does to items, or the ID of the request that was applied at its version. Both
-// are zero for other records.
+// DecodeChange returns the effect of an archived change on items or, if the change records an applied request, the ID of that
+// request. Both results are zero for other feed records.
 func DecodeChange(c *storage.Change) (items *storage.Change, applied base.RequestID, _ error) {
 	if !base.IsFeedRecord(c.Kind, c.Key) {
 		return c, applied, nil

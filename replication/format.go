@@ -12,14 +12,14 @@ import (
 type Format interface {
 	// UsesFormat reports whether the directories of all members are marked with the format or a newer one. It does not wait.
 	UsesFormat(format int) bool
-	// Raise moves the cluster to a format that needs no finalization. The error wraps base.ErrUnavailable, and names a member
-	// that refuses or does not respond.
+	// Raise moves the cluster to a format that needs no finalization. If a member refuses or does not respond, the error wraps
+	// base.ErrUnavailable and names that member.
 	Raise(ctx context.Context, format int) error
 }
 
-// UsesFormat reports whether this node may store and send what needs a cluster format, such as base.Format040. It does not
-// wait. The nodes of a cluster learn of finalization at different times, so a state machine must not depend on it: the
-// proposer decides.
+// UsesFormat reports whether this node may store and send data that requires a cluster format, such as base.Format040. It does
+// not wait. Nodes learn of a finalization at different times, so a state machine must not depend on the result. The proposer of
+// a command decides instead.
 func (h *Host) UsesFormat(format int) bool {
 	if h.raft == nil {
 		return h.Store.ClusterFormat() >= format
@@ -42,8 +42,9 @@ const raiseInterval = 10 * time.Second
 // HotFormatRaised implements inflight.Shards.
 func (s shards) HotFormatRaised() bool { return s.usesFormat(base.Format020) }
 
-// WantHotFormat implements inflight.Shards. An upgraded cluster can be downgraded until its transactions first contend for a hot key,
-// or until the first update of a single key with a request ID, see rememberAs.
+// WantHotFormat implements inflight.Shards. It raises the format in the background. The format is raised on demand so that an
+// upgraded cluster can be downgraded until its transactions first contend for a hot key, or until the first update of a single
+// key with a request ID (see rememberAs).
 func (s shards) WantHotFormat() {
 	now, next := time.Now(), s.nextRaise.Load()
 	if s.cfg.Format == nil || now.UnixNano() < next || !s.nextRaise.CompareAndSwap(next, now.Add(raiseInterval).UnixNano()) {
@@ -56,8 +57,8 @@ func (s shards) WantHotFormat() {
 	})
 }
 
-// raiseFormat returns once this node, or its cluster, uses the format that a transaction needs. A standalone node
-// stores no commands, only the results of requests, and histories.
+// raiseFormat returns once this node, or its cluster, uses the format that a transaction needs. A standalone node does not
+// store commands, so its format matters only for what it does store: request results with sums, and watch histories.
 func (h *Host) raiseFormat(ctx context.Context, txn *logentry.Txn) error {
 	startsHistory := txn.Parts[0].Command.Step.Kind.KeepsHistory()
 	storesSums := !txn.Request.IsZero() && txn.Adds()

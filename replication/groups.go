@@ -14,14 +14,14 @@ import (
 	"github.com/distributedcache/cache/replication/internal/reads"
 )
 
-// GroupShards says which shards a raft group has.
+// GroupShards lists the shards of one Raft group.
 type GroupShards struct {
 	Group  base.GroupID
 	Shards []base.ShardID
 }
 
-// SetGroups says which groups there are, and which shards belong to each. A group that is not among them
-// is gone: what this node has proposed to it will not be decided any more.
+// SetGroups sets the cluster's groups and the shards of each. A group that is not listed counts as gone: it no longer exists,
+// so this node's proposals to it will not be decided.
 func (h *Host) SetGroups(groups []GroupShards) {
 	l, changed := h.raft, false
 	known := map[base.GroupID]bool{}
@@ -48,16 +48,16 @@ func (h *Host) SetGroups(groups []GroupShards) {
 	}
 }
 
-// lifetime ends when a group is gone.
+// lifetime is a context that is canceled when its group is gone.
 type lifetime struct {
 	context.Context
 	end context.CancelFunc
 }
 
-// forgetGroupAfter is how long a group that is gone is remembered at least. Nobody waits for it any more then.
+// forgetGroupAfter is the minimum time for which a groupLog is kept after its group is gone. By then, no caller waits for it.
 const forgetGroupAfter = 10 * time.Minute
 
-// setGone REQUIRES: raftLog.groupsMu is held.
+// setGone records whether the group is missing from the cluster's list of groups. REQUIRES: raftLog.groupsMu is held.
 func (g *groupLog) setGone(gone bool) {
 	switch {
 	case gone:
@@ -65,12 +65,13 @@ func (g *groupLog) setGone(gone bool) {
 			g.goneAt = time.Now()
 		}
 		g.life.Load().end()
-	case g.gone(): // it was not known yet
+	case g.gone(): // the group is new, and was missing from an earlier list
 		g.begin()
 	}
 }
 
-// isOver reports whether nothing is left of a group that is gone. REQUIRES: raftLog.groupsMu is held.
+// isOver reports whether a group that is gone can be forgotten, because it has no local replica and no pending work.
+// REQUIRES: raftLog.groupsMu is held.
 func (g *groupLog) isOver() bool {
 	if g.Replica.Load() != nil || time.Since(g.goneAt) < forgetGroupAfter {
 		return false
@@ -85,27 +86,27 @@ func (g *groupLog) begin() {
 	g.life.Store(&lifetime{ctx, cancel})
 }
 
-// gone reports whether the group is none of those that the cluster has.
+// gone reports whether the group was missing from the last call of SetGroups.
 func (g *groupLog) gone() bool { return g.life.Load().Err() != nil && !g.log.reads.Stopped() }
 
-// route gives a shard to a group.
+// route assigns a shard to a group.
 func (l *raftLog) route(s *reads.Shard, to *groupLog) {
-	at := min(int(s.ID), len(l.routes)-1) // the catalog is the last
+	at := min(int(s.ID), len(l.routes)-1) // the catalog has the last slot
 	s.SetGroup(to.Group)
 	l.routes[at].Store(to)
 }
 
-// GroupOf returns the group of a shard at the moment.
+// GroupOf returns the current group of a shard.
 func (h *Host) GroupOf(id base.ShardID) base.GroupID { return h.raft.groupIDOf(id) }
 
-// groupOf returns the group of a shard at the moment, that of the catalog included.
+// groupOf returns the current group of a shard, which may be the catalog.
 func (l *raftLog) groupOf(id base.ShardID) *groupLog {
 	return l.routes[min(int(id), len(l.routes)-1)].Load()
 }
 
 func (l *raftLog) groupIDOf(id base.ShardID) base.GroupID { return l.groupOf(id).ID }
 
-// group returns a group by its number. Every node has a groupLog for each, with or without a replica.
+// group returns the groupLog with the given ID, and creates it if needed. It does not require a local replica.
 func (l *raftLog) group(id base.GroupID) *groupLog {
 	l.groupsMu.RLock()
 	g := l.groups[id]
@@ -127,7 +128,7 @@ func (l *raftLog) group(id base.GroupID) *groupLog {
 	return g
 }
 
-// allGroups returns the groups that this node knows, ordered by number.
+// allGroups returns the groups that this node knows, ordered by ID.
 func (l *raftLog) allGroups() []*groupLog {
 	l.groupsMu.RLock()
 	defer l.groupsMu.RUnlock()
@@ -153,15 +154,15 @@ func (l *raftLog) commonGroup(txn *logentry.Txn) *groupLog {
 var (
 	// errRegrouped says that a group no longer has the shards of a transaction, which was not applied.
 	errRegrouped = errors.New("the shard moved to another raft group")
-	// errScattered says that the shards of a transaction are in several groups by now.
+	// errScattered says that a transaction now involves several groups, so it needs two-phase commit.
 	errScattered = errors.New("the shards are in several raft groups")
 )
 
-// maxRegroupingPause is how long a transaction waits for the new group of its shard before it asks the old
-// one again, which may have got the shard back.
+// maxRegroupingPause is how long a transaction waits to learn the new group of its shard. Then it retries the old group,
+// because the regrouping may have been canceled.
 const maxRegroupingPause = 10 * time.Millisecond
 
-// awaitRegrouping returns once the shards of a transaction may be served again.
+// awaitRegrouping waits until it is worth retrying a transaction whose shards were being regrouped.
 func (l *raftLog) awaitRegrouping(ctx context.Context, changed <-chan struct{}) error {
 	select {
 	case <-changed:
@@ -173,19 +174,18 @@ func (l *raftLog) awaitRegrouping(ctx context.Context, changed <-chan struct{}) 
 	return nil
 }
 
-// Seal ends the service of a group for a regrouping, Unseal takes that back, and Take gives shards to a group
-// that has none; clock is the newest version that any of their former groups has given out, 0 if the
-// cluster is being founded. Each may be repeated.
+// Seal makes a group stop serving its shards, for the regrouping with the given number. It is idempotent.
 func (h *Host) Seal(ctx context.Context, id base.GroupID, regrouping uint64) error {
 	return h.raft.regroup(ctx, id, logentry.Step{Kind: logentry.StepSeal, At: base.Version(regrouping)})
 }
 
-// Unseal has a group serve again: see Seal.
+// Unseal cancels a Seal, so that the group serves its shards again. It is idempotent.
 func (h *Host) Unseal(ctx context.Context, id base.GroupID, regrouping uint64) error {
 	return h.raft.regroup(ctx, id, logentry.Step{Kind: logentry.StepUnseal, At: base.Version(regrouping)})
 }
 
-// Take gives shards to a group: see Seal.
+// Take assigns shards to a group that has none. clock is the highest version that any of their former groups has assigned, or 0
+// while the cluster bootstraps. It is idempotent.
 func (h *Host) Take(ctx context.Context, id base.GroupID, shards []base.ShardID, clock base.Version) error {
 	return h.raft.regroup(ctx, id, logentry.Step{Kind: logentry.StepTake, At: clock, Shards: shards})
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// ChangeGuard makes the commit set or lift a table's guard on every shard. The cluster must use base.Format070.
+// ChangeGuard makes the commit set or remove a table's guard on every shard. A table guard makes a shard refuse writes that
+// would bypass the table's indexes. The cluster must use base.Format070.
 func (tx *Tx) ChangeGuard(change base.TableGuard) {
 	tx.guardChanges = slices.DeleteFunc(tx.guardChanges, func(g base.TableGuard) bool { return g.TableRows == change.TableRows })
 	tx.guardChanges = append(tx.guardChanges, change)
@@ -29,7 +30,7 @@ func (tx *Tx) HasLocalGuard(table base.TableRows) (has bool) {
 	return has
 }
 
-// MayOperate returns why the caller of the transaction may not remove or change indexes.
+// MayOperate returns an error unless the transaction's caller has the permission to remove or change indexes.
 func (tx *Tx) MayOperate() error {
 	if tx.guard == nil {
 		return nil
@@ -37,7 +38,7 @@ func (tx *Tx) MayOperate() error {
 	return tx.guard.MayOperate()
 }
 
-// IgnoreUse keeps the further reads of the transaction from counting as uses for eviction.
+// IgnoreUse keeps the transaction's further reads from counting as accesses when eviction picks its victims.
 func (tx *Tx) IgnoreUse() { tx.ignoresUse = true }
 
 // LedShards returns the shards that this node leads, unless they are fenced.
@@ -60,8 +61,8 @@ func (h *Host) LocalGuards() []base.TableGuard {
 	return nil
 }
 
-// TakeRemovedRows yields the rows of guarded tables that the shards which this node leads have removed since the last call. A
-// table can appear once for each shard.
+// TakeRemovedRows yields how many rows of guarded tables were removed since the last call, on the shards that this node leads.
+// A table can appear once for each shard.
 func (h *Host) TakeRemovedRows() iter.Seq2[base.TableRows, base.RemovedRows] {
 	return func(yield func(base.TableRows, base.RemovedRows) bool) {
 		for _, s := range h.Shards {
@@ -78,7 +79,7 @@ func (h *Host) TakeRemovedRows() iter.Seq2[base.TableRows, base.RemovedRows] {
 	}
 }
 
-// ScanShards yields the items that some shards have in a range, in order and from one snapshot. ro.Limit is only a hint.
+// ScanShards yields the items that the given shards have in a range, in order and from one snapshot. ro.Limit is only a hint.
 func (h *Host) ScanShards(ctx context.Context, shards []base.ShardID, r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error] {
 	return func(yield func(base.Item, error) bool) {
 		v, err := h.ViewRange(ctx, shards, r, ro)
@@ -91,12 +92,12 @@ func (h *Host) ScanShards(ctx context.Context, shards []base.ShardID, r base.Ran
 	}
 }
 
-// ReplaceGuards gives all shards of a store that is not running the same guards.
+// ReplaceGuards replaces the table guards of all shards, in a store that no Host is using.
 func ReplaceGuards(store *storage.Store, guards []base.TableGuard) error {
 	return kvfsm.ReplaceGuards(store, guards)
 }
 
-// WriteOffline applies changes to the store of a standalone node that is not running. They all get its next version.
+// WriteOffline applies changes to the store of a standalone node that is not running. All changes get the store's next version.
 func WriteOffline(ctx context.Context, store *storage.Store, changes []storage.Change) error {
 	head, err := sololog.LoadHead(store)
 	if err != nil {

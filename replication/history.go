@@ -20,22 +20,23 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// History says how much of the changes is kept for watches.
+// History configures how much of the change history is kept for watches.
 type History struct {
 	Retention time.Duration // 0 = an hour
-	MaxBytes  int64         // on this node; below 0 nothing can be watched; 0 = a gibibyte
-	// Archived keeps the changes after Host.SetArchived beyond the retention, up to MaxBytes.
+	MaxBytes  int64         // for all shards of this node; 0 = 1 GiB; a negative value disables watches
+	// Archived keeps changes that are not archived yet (see Host.SetArchived) beyond Retention, up to MaxBytes.
 	Archived bool
 }
 
 const (
-	// historyInterval is how often the history of a shard is looked at.
+	// historyInterval is how often the sweeper checks whether a shard's history needs trimming.
 	historyInterval = 10 * time.Second
-	// scarceBytes is how much the disk has above its reserve when histories give way to writes, but for their last minute.
+	// scarceBytes is the free disk space, above the reserve, below which histories are trimmed to their last minute, to make
+	// room for writes.
 	scarceBytes = 256 << 20
 )
 
-// WatchRequest is what a watch asks for.
+// WatchRequest has the parameters of a watch.
 type WatchRequest = changes.Request
 
 // Watch yields the changes in a range: see Cache.Watch.
@@ -48,10 +49,10 @@ func (h *Host) Watch(ctx context.Context, r WatchRequest) iter.Seq2[base.Event, 
 	return h.changes.Watch(ctx, r)
 }
 
-// WatchStats are what the watches of a node have done.
+// WatchStats has the counters of a node's watches.
 type WatchStats = changes.Stats
 
-// WatchStats returns what the watches of this node have done.
+// WatchStats returns the counters of this node's watches.
 func (h *Host) WatchStats() WatchStats { return h.changes.Stats() }
 
 // HistoryBytes returns about how many bytes the histories of this node take.
@@ -64,7 +65,7 @@ func (h *Host) HistoryBytes() (bytes int64) {
 	return bytes
 }
 
-// newChanges returns the watches of a host with a log.
+// newChanges creates the service that runs the watches of the Host.
 func (h *Host) newChanges(l log) *changes.Service {
 	cfg := changes.Config{
 		Reader: &h.Reader, Log: l, Keep: h.keeper(logentry.StepKeep), KeepKeys: h.keeper(logentry.StepKeepKeys),
@@ -78,7 +79,7 @@ func (h *Host) newChanges(l log) *changes.Service {
 	return changes.NewService(cfg)
 }
 
-// keeper returns the call that has a shard record the changes in a range until a time, as a step says.
+// keeper returns a function that makes a shard record the changes in a range until a given time. step selects what is recorded.
 func (h *Host) keeper(step logentry.StepKind) changes.KeepFunc {
 	return func(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error {
 		return h.propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{
@@ -90,7 +91,7 @@ func (h *Host) keeper(step logentry.StepKind) changes.KeepFunc {
 // advanceClock moves the clock of a shard up to the present, by a command that does nothing else.
 func (h *Host) advanceClock(ctx context.Context, shard base.ShardID) error {
 	err := h.propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: shard}}})
-	if h.raft != nil && errors.Is(err, base.ErrNoSpace) { // a full disk takes the end of a transaction, also of one that never was
+	if h.raft != nil && errors.Is(err, base.ErrNoSpace) { // a full disk still accepts StepExpire, even for a transaction that never existed
 		_, err = h.raft.txns.Step(ctx, shard, logentry.Step{Kind: logentry.StepExpire, Owner: logentry.Owner{Txn: base.NewRequestID(), Anchor: shard}})
 	}
 	return err
@@ -102,7 +103,8 @@ func (h *Host) Tick(ctx context.Context) error { return h.advanceClock(ctx, 0) }
 // Lineage returns the lineage in the cursors of watches.
 func (h *Host) Lineage() (uint32, error) { return h.lineage() }
 
-// NewestIn returns a version that no change in a snapshot exceeds. The snapshot is a Snapshot, or one of a standalone node's store.
+// NewestIn returns an upper bound for the versions of all changes in a snapshot. The snapshot is a *Snapshot of a cluster, or a
+// storage snapshot of a standalone node.
 func (h *Host) NewestIn(snapshot storage.Source) base.Version {
 	if s, ok := snapshot.(*Snapshot); ok {
 		return s.Newest()
@@ -110,8 +112,8 @@ func (h *Host) NewestIn(snapshot storage.Source) base.Version {
 	return h.Reader.Log.NewestVersion()
 }
 
-// lineage names the history of all shards. That of a cluster is the beginning of its id, see Lineage. A restored or recovered
-// cluster has another id.
+// lineage returns the number that identifies the history of all shards in watch cursors. A cluster's lineage is the start of
+// its ID (see the function Lineage), unless a promotion has set another one. A restored or recovered cluster has a new ID.
 func (h *Host) lineage() (uint32, error) {
 	id := h.Store.Identity().ClusterID
 	if id == "" {
@@ -130,19 +132,19 @@ func (h *Host) lineage() (uint32, error) {
 	return uint32(lineage), nil
 }
 
-// openLineage reads the lineage of a node without peers.
+// openLineage loads the lineage of a standalone node.
 func (h *Host) openLineage() (err error) {
 	h.soloLineage, err = sololog.OpenLineage(h.Store, h.cfg.Synced)
 	return err
 }
 
-// historyTrim is when the history of a shard was looked at. It is used by the sweeper only.
+// historyTrim records the last check of a shard's history. Only the sweeper uses it.
 type historyTrim struct {
 	looked  time.Time
-	emptyAt base.Version // Machine.Changed when it was found to have no changes
+	emptyAt base.Version // value of Machine.Changed when the history was last found empty
 }
 
-// historyRoom is the last answer of historyFits.
+// historyRoom tracks the space of all histories on the node. It caches the last result of historyFits.
 type historyRoom struct {
 	archived atomic.Uint64 // see SetArchived
 
@@ -151,8 +153,9 @@ type historyRoom struct {
 	fits   bool
 }
 
-// historyFits reports whether the histories of all shards together are within History.MaxBytes, so that a shard may have more than
-// its share. Only a node with all shards can know that: a leader trims for all replicas, and other nodes may have other shards.
+// historyFits reports whether the histories of all shards together are within History.MaxBytes, in which case a shard may
+// exceed its share. It returns false unless this node has all shards, because a leader trims for all replicas, and their nodes
+// may hold shards whose size this node does not know.
 func (h *Host) historyFits() bool {
 	h.room.mu.Lock()
 	defer h.room.mu.Unlock()
@@ -176,12 +179,12 @@ func (h *Host) isHistoryDue(m *kvfsm.Machine) bool {
 	return h.hasHistory(m) && time.Since(h.trims[m.Shard()].looked) >= historyInterval
 }
 
-// historyTo returns the version up to which the history of a shard is to be removed now; 0 = nothing.
+// historyTo returns the version up to which a shard's history should be trimmed now, or 0 if there is nothing to trim.
 func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 	if !h.isHistoryDue(m) {
 		return 0, nil
 	}
-	t, changed := &h.trims[m.Shard()], m.Changed() // before the ranges: a range that is added later begins after this version
+	t, changed := &h.trims[m.Shard()], m.Changed() // read before the ranges: a range that is added later starts after this version
 	watched := m.Watched()
 	t.looked = time.Now()
 	now, start := base.VersionAt(h.Now()), m.HistoryStart()
@@ -198,18 +201,18 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 	if _, free := h.Store.Sizes(); free < scarceBytes {
 		oldest = max(oldest, now-base.Version(time.Minute.Microseconds()))
 	} else if used := h.Store.HistoryBytes(m.Shard(), start); used > h.cfg.History.MaxBytes/int64(len(h.Shards)) && !h.historyFits() {
-		// The time that it covers is halved until that frees a quarter; the next look may find more.
+		// Halve the retained period until that frees a quarter of the space. The next check may trim more.
 		oldest = max(oldest, min(start, now))
 		for now-oldest > base.Version(time.Second.Microseconds()) && h.Store.HistoryBytes(m.Shard(), oldest) > used/4*3 {
 			oldest += (now - oldest) / 2
 		}
-		if held && h.Store.HistoryBytes(m.Shard(), archived) <= used/4*3 { // the archived changes free enough
+		if held && h.Store.HistoryBytes(m.Shard(), archived) <= used/4*3 { // trimming the archived changes frees enough
 			oldest = min(oldest, archived)
 		}
 	} else if held && until < now+base.Version(historyInterval.Microseconds()) {
 		return 0, nil // trimming would also drop the range, which the archiver has yet to renew
 	}
-	// HistoryBytes does not count the changes that nobody reads.
+	// Changes that no watch can read are always removed. HistoryBytes does not count them.
 	if oldest = max(oldest, m.UnneededTo()); len(watched) == 0 {
 		oldest = max(oldest, changed)
 	}
@@ -218,7 +221,7 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 	}
 	for _, w := range watched {
 		if w.Until < now {
-			to = max(to, 1) // which removes the range, and no changes
+			to = max(to, 1) // trimming to version 1 drops the expired range, but no changes
 		}
 	}
 	if len(watched) == 0 && to == 0 {

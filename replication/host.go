@@ -21,22 +21,22 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Config says how a Host runs its shards. The caller owns the store, and closes it after the Host.
+// Config configures a Host. The caller owns the store, and closes it after the Host.
 type Config struct {
 	Store  *storage.Store
 	Clock  base.Clock
 	Logger *slog.Logger
-	// Synced and SyncInterval are for a node without peers: whether a write is answered after its
-	// fsync, and if not, how often to sync; 0 = never.
+	// Synced and SyncInterval apply to a standalone node. Synced acknowledges a write only after its fsync. Otherwise the node
+	// syncs once per SyncInterval, or never if that is 0.
 	Synced       bool
 	SyncInterval time.Duration
 	MaxInFlight  int              // writes that may wait at once
-	MemoryBytes  int64            // that large writes may take while they wait, and small ones again; at most 64 MiB
-	CallTimeout  base.CallTimeout // of calls without a deadline
-	// RequestRetention and MaxRequests say how long and how many requests each shard remembers.
+	MemoryBytes  int64            // budget for waiting large writes, and separately for small ones; at most 64 MiB
+	CallTimeout  base.CallTimeout // for calls without a deadline
+	// RequestRetention and MaxRequests limit the age and the number of the request IDs that each shard remembers.
 	RequestRetention time.Duration
 	MaxRequests      int
-	// RequestsBeforeFormat070 replaces both until the cluster uses that format, unless it is zero.
+	// RequestsBeforeFormat070, unless it is zero, replaces both limits until the cluster uses base.Format070.
 	RequestsBeforeFormat070 base.RequestLimits
 	History                 History
 }
@@ -44,29 +44,29 @@ type Config struct {
 // Host runs the shards of one node. Its methods may be called concurrently.
 type Host struct {
 	reads.Reader
-	Checker     *Checker         // nil without peers
-	Evictor     eviction.Evictor // its owner configures and runs it
+	Checker     *Checker         // nil on a standalone node
+	Evictor     eviction.Evictor // the owner of the Host configures and runs it
 	cfg         Config
-	clock       *base.SteadyClock // of versions and expiry; Reader.Now is its Now
+	clock       *base.SteadyClock // for versions and expiry; Reader.Now reads this clock
 	log         log
-	raft        *raftLog            // the same as log; nil without peers
-	admission   *inflight.Admission // to log
+	raft        *raftLog            // same value as log; nil on a standalone node
+	admission   *inflight.Admission // admission control for log
 	updateQueue *inflight.Queue
 	conflicts   conflictRate
 	shortcuts   shortcutCounters
 	pipeline    *inflight.Pipeline
-	snapshots   *recovery.Participant // nil without peers
-	cuts        *recovery.Cuts        // nil without peers
-	longReads   atomic.Int32          // scans for other nodes, and pinned views without a cut
+	snapshots   *recovery.Participant // nil on a standalone node
+	cuts        *recovery.Cuts        // cluster snapshots for pinned views; nil on a standalone node
+	longReads   atomic.Int32          // running scans for other nodes, and pinned views of a local snapshot
 	changes     *changes.Service
-	soloLineage *sololog.Lineage     // nil with peers
+	soloLineage *sololog.Lineage     // nil in a cluster
 	site        atomic.Pointer[Site] // see noteSite
 
-	maxRequestAge   time.Duration // requests are remembered for so long at least, even if the clock jumps
+	maxRequestAge   time.Duration // minimum time for which requests are remembered, even if the clock jumps
 	drafts          sync.Pool     // of *inflight.Draft
 	unknownOutcomes inflight.UnknownOutcomes
 	due             []kvfsm.ExpiredFinder // by shard; used by the sweeper only
-	trims           []historyTrim         // as due
+	trims           []historyTrim         // by shard; used by the sweeper only
 	room            historyRoom
 	requestDrop     atomic.Pointer[RequestDrop]
 	leastRequests   atomic.Pointer[base.RequestLimits] // see KeepRequests
@@ -78,11 +78,11 @@ type Host struct {
 	workers             sync.WaitGroup
 	handlers            inflight.Tasks // calls of HandleRequest and HandleStream
 	retiring            atomic.Bool
-	reruns              atomic.Int64 // of transaction functions
-	raftBytes           atomic.Int64 // as DiskBytes has last found them
+	reruns              atomic.Int64 // how often transaction functions were run again
+	raftBytes           atomic.Int64 // disk usage of Raft at the last measurement, see DiskBytes
 }
 
-// OpenSolo opens every shard of a store for a node without peers.
+// OpenSolo opens all shards of a store for a standalone node.
 func OpenSolo(cfg Config) (*Host, error) {
 	head, err := sololog.LoadHead(cfg.Store)
 	if err != nil {
@@ -108,7 +108,8 @@ func OpenSolo(cfg Config) (*Host, error) {
 	return h, nil
 }
 
-// leastRequestAge is how long a node without others remembers a request whatever its clock says: callers repeat theirs at once.
+// leastRequestAge is the minimum time for which a standalone node remembers a request, even if its clock jumps. It covers
+// callers that retry immediately.
 const leastRequestAge = time.Minute
 
 // newHost returns a Host without replicas.
@@ -145,8 +146,8 @@ func (h *Host) start(l log) {
 	}
 }
 
-// Close decides the writes that were accepted and stops. It must be called once, after the last
-// other call has returned or been given up.
+// Close decides the accepted writes and stops the Host. It must be called once, after every other call has returned or has been
+// abandoned by its caller.
 func (h *Host) Close() {
 	h.stopSweeper()
 	h.changes.Close()
@@ -168,14 +169,14 @@ func (h *Host) Close() {
 // NumShards returns how many shards there are.
 func (h *Host) NumShards() int { return len(h.Shards) }
 
-// InFlight returns how many writes wait, and how many were refused because too many did.
+// InFlight returns how many writes are waiting, and how many were refused because of overload.
 func (h *Host) InFlight() (waiting, refused int64) { return h.admission.InFlight() }
 
 // Reruns returns how often the function of a View or Update was run again.
 func (h *Host) Reruns() int64 { return h.reruns.Load() }
 
-// UnavailableShards returns how many shards do not answer before ctx ends and have no leader, or all
-// while the node is cut off. Without peers there are none.
+// UnavailableShards returns the number of shards that have no leader and do not respond before ctx ends. All shards count while
+// this node is partitioned from the cluster. A standalone node returns 0.
 func (h *Host) UnavailableShards(ctx context.Context) int {
 	if h.raft == nil {
 		return 0
@@ -183,14 +184,15 @@ func (h *Host) UnavailableShards(ctx context.Context) int {
 	return h.raft.reads.Unavailable(ctx)
 }
 
-// ProbeShards keeps CutOffFor current on a node that has no readers. It must be called about once a second, and does not wait.
+// ProbeShards keeps CutOffFor up to date on a node that has no readers. It must be called about once a second, and does not wait.
 func (h *Host) ProbeShards() {
 	if h.raft != nil {
 		h.raft.reads.Probe()
 	}
 }
 
-// CutOffFor returns for how long no shard has confirmed a probe of this node, or 0 if that is less than ten seconds.
+// CutOffFor returns how long this node has been partitioned: the time for which no shard has confirmed one of its probes. It
+// returns 0 if that is less than ten seconds.
 func (h *Host) CutOffFor() time.Duration {
 	if h.raft == nil {
 		return 0
@@ -198,25 +200,24 @@ func (h *Host) CutOffFor() time.Duration {
 	return h.raft.reads.CutOffFor()
 }
 
-// ClockAhead returns how far versions and expiry times are ahead of the time, because the clock of
-// a node was wrong when it assigned some.
+// ClockAhead returns how far versions and expiry times are ahead of real time. They run ahead after a node with a fast clock
+// has assigned versions.
 func (h *Host) ClockAhead() time.Duration { return h.clock.Ahead() }
 
-// ReachedVersion returns how far versions have run ahead on this node; 0 if they have not.
+// ReachedVersion returns the version that this node's clock has reached while it runs ahead of real time, and 0 otherwise.
 func (h *Host) ReachedVersion() base.Version { return h.clock.Reached() }
 
-// ReachVersion tells this node how far the versions of another one have run ahead.
+// ReachVersion advances this node's clock to the ReachedVersion of another node.
 func (h *Host) ReachVersion(v base.Version) { h.clock.Reach(v) }
 
-// CorrectClock sets how far the clock of this node is behind those of most others; 0 if it is
-// right.
+// CorrectClock sets how far this node's system clock is behind those of most other nodes. It is 0 if the clock is right.
 func (h *Host) CorrectClock(by time.Duration) { h.clock.Correct(by) }
 
 // ShardStatus is what a Host knows of its replica of a shard.
 type ShardStatus struct {
 	Applied  uint64
 	Clock    base.Version
-	Requests int  // that the shard remembers
+	Requests int  // remembered request IDs
 	Prepared int  // transactions that have locks
 	Current  bool // false while the replica catches up and other nodes serve its reads
 }
@@ -231,5 +232,5 @@ func (h *Host) Status(id base.ShardID) ShardStatus {
 	return ShardStatus{Applied: m.Applied(), Clock: m.Clock(), Requests: m.Requests(), Prepared: len(m.Prepared()), Current: r.Current}
 }
 
-// Wall returns the time by the clock of this node, corrected by those of the others if it is far off.
+// Wall returns this node's system time, with the correction that CorrectClock has set.
 func (h *Host) Wall() time.Time { return h.clock.Wall() }

@@ -8,10 +8,10 @@ import (
 	"github.com/distributedcache/cache/replication/internal/raftnode"
 )
 
-// ApplyWorkers is how many goroutines of a node apply writes. Each applies those of some raft groups.
+// ApplyWorkers is the number of goroutines that apply log entries on a node. Each serves a subset of the Raft groups.
 const ApplyWorkers = raftnode.ApplyWorkers
 
-// Instruments returns what measures the shards of this node.
+// Instruments returns the source of the metrics of this node's shards.
 func (h *Host) Instruments() metrics.Instruments { return h.log }
 
 // Explain implements metrics.Instruments.
@@ -34,5 +34,5 @@ func (l *raftLog) Measure(p *metrics.Parts) {
 	}
 }
 
-// LogSyncs returns the syncs of the raft log since the start. The Host must be that of a cluster.
+// LogSyncs returns the timings of the Raft log's fsyncs since startup. It must not be called on a standalone node.
 func (h *Host) LogSyncs() base.Timings { return h.raft.engine.LogSyncs() }

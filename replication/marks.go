@@ -10,12 +10,14 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// See "Write marks" in TRANSACTIONS.md.
+// A write mark is a position in the history of one primary. It lets a transaction detect any later put, even of a key that was
+// deleted again, as Redis' WATCH requires. See "Write marks" in TRANSACTIONS.md.
 
 // mayMark reports whether all members know the commands and queries of write marks.
 func (h *Host) mayMark() bool { return h.UsesFormat(base.Format050) }
 
-// Mark sets mark.Since to the present, unless the history is disabled or an upgrade is not finalized.
+// Mark sets mark.Since to the current version of the primary's shard. It does nothing if the history is disabled or an upgrade
+// is not finalized.
 func (h *Host) Mark(ctx context.Context, mark *base.WriteMark) (err error) {
 	if h.cfg.History.MaxBytes >= 0 && h.mayMark() {
 		mark.Since, err = h.changes.Mark(ctx, mark.Primary)
@@ -23,7 +25,7 @@ func (h *Host) Mark(ctx context.Context, mark *base.WriteMark) (err error) {
 	return err
 }
 
-// scanMarks is checkMarks in the form of a scan, which yields only an error.
+// scanMarks wraps checkMarks in a scan iterator, which yields no items and at most one error.
 func (tx *Tx) scanMarks(marks base.WriteMarks) iter.Seq2[base.Item, error] {
 	return func(yield func(base.Item, error) bool) {
 		if err := tx.checkMarks(marks); err != nil {
@@ -32,9 +34,9 @@ func (tx *Tx) scanMarks(marks base.WriteMarks) iter.Seq2[base.Item, error] {
 	}
 }
 
-// checkMarks returns base.ErrWritten if this or another transaction has written since one of the marks. Otherwise the commit
-// requires that this stays so. The transaction must have scanned the primaries. That has checked
-// their permissions, and has taken a snapshot that is older than this check.
+// checkMarks returns base.ErrWritten if this or another transaction has written a marked key since its mark was set. Otherwise
+// it makes the commit require that no such write happens. The transaction must already have scanned the marked primaries. The
+// scan checks the permissions, and ensures that the transaction's snapshot is older than this check.
 func (tx *Tx) checkMarks(marks base.WriteMarks) error {
 	if err := tx.usable(); err != nil {
 		return err
@@ -57,7 +59,7 @@ func (tx *Tx) checkMarks(marks base.WriteMarks) error {
 	return nil
 }
 
-// writesAfter reports whether the transaction itself writes a key of a mark.
+// writesAfter reports whether the transaction itself writes a key that the mark covers.
 func (tx *Tx) writesAfter(mark *base.WriteMark) bool {
 	for _, r := range mark.Ranges() {
 		if from, to := tx.within(tx.sortedWrites(), r); from < to {
@@ -75,7 +77,7 @@ func (tx *Tx) followMarks(shard base.ShardID, marks base.WriteMarks) error {
 		return err
 	}
 	if written {
-		// The put may be newer than the snapshot, so the function runs again on one that has it.
+		// The put may be newer than the snapshot, so the function runs again on a snapshot that includes it.
 		tx.consistent, tx.inconsistent = false, true
 		return base.ErrWritten
 	}

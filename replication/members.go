@@ -18,27 +18,27 @@ type Member = transport.Member
 // ReplicaStatus is what a node knows of one of its replicas.
 type ReplicaStatus = transport.ReplicaStatus
 
-// GroupState is what a replica has applied of Seal, Unseal and Take.
+// GroupState is the state in which Seal, Unseal and Take have left a replica.
 type GroupState = transport.GroupState
 
 // NotLeaderError says that another node leads the shard. Nothing was applied.
 type NotLeaderError = transport.NotLeaderError
 
-// NotLeaderDetails is the kind of the details that a NotLeaderError takes to another process: the
-// node that leads.
+// NotLeaderDetails identifies the error details with which a NotLeaderError is sent to another process. The details name the
+// leader's node.
 const NotLeaderDetails = transport.NotLeaderDetails
 
-// Change is one change of the members of a raft group. The leader makes it, wherever that is. A
-// change that was made before has no effect.
+// Change is one change to the membership of a Raft group. It is sent to the group's leader, on whichever node that is.
+// Repeating a change has no effect.
 type Change struct {
 	Group  base.GroupID
 	Member Member
-	// ConfigChange is that of the status from which the change was planned. If the members have
-	// changed since, the change is refused with ErrConflict.
+	// ConfigChange is the ReplicaStatus.ConfigChange from which the change was planned. If the membership has changed since,
+	// the change is refused with ErrConflict.
 	ConfigChange uint64
 }
 
-// AddLearner adds a replica, which was assigned to a node, as a member without a vote.
+// AddLearner adds a replica that was assigned to a node to its group, as a non-voting member.
 func (h *Host) AddLearner(ctx context.Context, c Change) error {
 	return h.change(ctx, transport.AddLearner, c)
 }
@@ -48,13 +48,13 @@ func (h *Host) Promote(ctx context.Context, c Change) error {
 	return h.change(ctx, transport.Promote, c)
 }
 
-// RemoveMember removes a replica from the group for good.
+// RemoveMember permanently removes a replica from its group.
 func (h *Host) RemoveMember(ctx context.Context, c Change) error {
 	return h.change(ctx, transport.RemoveMember, c)
 }
 
-// TransferLeader asks the leader to hand over to another replica. Only the status tells whether it
-// did.
+// TransferLeader asks the leader to transfer leadership to another replica. A nil error does not mean that the transfer has
+// succeeded: only the replicas' status shows that.
 func (h *Host) TransferLeader(ctx context.Context, group base.GroupID, replica uint64) error {
 	return h.change(ctx, transport.TransferLeader, Change{Group: group, Member: Member{Replica: replica}})
 }
@@ -72,7 +72,7 @@ func (h *Host) change(ctx context.Context, kind transport.RequestKind, c Change)
 // withCatalog returns all shards, the catalog last.
 func (h *Host) withCatalog() []*reads.Shard { return append(slices.Clone(h.Shards), h.Catalog) }
 
-// SavesSlowly reports whether this node's disk has lately been so slow that its election timeouts are longer.
+// SavesSlowly reports whether this node's disk has recently been so slow that the node has extended its election timeouts.
 func (h *Host) SavesSlowly() bool { return h.raft != nil && h.raft.engine.SlowSave() > 0 }
 
 // NodeStatus returns what this node knows of each of its running replicas.
@@ -99,8 +99,8 @@ func (h *Host) NodeStatus(ctx context.Context) []ReplicaStatus {
 	return slices.DeleteFunc(found, func(s ReplicaStatus) bool { return s.Replica == 0 })
 }
 
-// reportedStatus is NodeStatus for other nodes. The replicas of a node that is cut off follow no leader: they may get its
-// heartbeats, but no quorum can rely on them.
+// reportedStatus is NodeStatus as reported to other nodes. While this node is partitioned, its followers report no leader. They
+// may still receive the leader's heartbeats, but no quorum can rely on them.
 func (h *Host) reportedStatus(ctx context.Context) []ReplicaStatus {
 	all := h.NodeStatus(ctx)
 	if h.CutOffFor() == 0 {
@@ -114,8 +114,8 @@ func (h *Host) reportedStatus(ctx context.Context) []ReplicaStatus {
 	return all
 }
 
-// LedStatus is NodeStatus for the replicas that take themselves for leaders. No majority confirms that, so the call
-// also works while they apply nothing. Of the members it has the voters only.
+// LedStatus is NodeStatus for the replicas that consider themselves leaders. No quorum confirms that, so the call also works
+// while they cannot apply entries. The status lists only the voting members.
 func (h *Host) LedStatus() (led []ReplicaStatus) {
 	for _, g := range h.raft.allGroups() {
 		r := g.Replica.Load()
@@ -129,7 +129,8 @@ func (h *Host) LedStatus() (led []ReplicaStatus) {
 	return led
 }
 
-// HandOver is TransferLeader for a group that this node leads. It never asks another node, which may lead by now.
+// HandOver is TransferLeader for a group that this node leads. If another node has become the leader, HandOver fails instead of
+// forwarding the request.
 func (h *Host) HandOver(ctx context.Context, group base.GroupID, replica uint64) error {
 	if h.raft != nil {
 		h.raft.engine.Leases().PrepareHandOver()
@@ -138,8 +139,8 @@ func (h *Host) HandOver(ctx context.Context, group base.GroupID, replica uint64)
 	return err
 }
 
-// Withdraw says whether other nodes serve all reads in the place of this node's replicas. A replica that catches up during
-// the call is left for the next call.
+// Withdraw sets whether all reads bypass this node's replicas and go to other nodes. A replica that catches up during the call
+// is handled by the next call.
 func (h *Host) Withdraw(on bool) {
 	if h.Withdrawn.Store(on); !on {
 		return
@@ -151,12 +152,11 @@ func (h *Host) Withdraw(on bool) {
 	}
 }
 
-// maxParallelStatus is how many replicas are described at a time: each that leads takes a round
-// trip.
+// maxParallelStatus bounds the replicas whose status is collected concurrently. The status of a leader takes a round trip.
 const maxParallelStatus = 32
 
-// Settle makes everything durable that a node has applied, and returns what each of its replicas had
-// applied of Seal, Unseal and Take before.
+// Settle makes a node sync all entries that it has applied. It returns the state that each of the node's replicas had before
+// the sync.
 func (h *Host) Settle(ctx context.Context, node string) ([]GroupState, error) {
 	return h.Remote.Settle(ctx, node)
 }
@@ -166,12 +166,12 @@ func (h *Host) StatusOf(ctx context.Context, node string) ([]ReplicaStatus, erro
 	return h.Remote.Status(ctx, node)
 }
 
-// Retire makes this node refuse to tell its status. The reconciler then gives it no leadership. It
-// is called before the node transfers its own.
+// Retire makes this node refuse status requests, so that the reconciler assigns it no leadership. It is called before the node
+// transfers the leadership of its groups.
 func (h *Host) Retire() { h.retiring.Store(true) }
 
-// Drain accepts no more writes, and returns when the accepted ones and their transactions have
-// ended, or after a while. They need other nodes, so it is called while these can be reached.
+// Drain stops accepting writes, and waits for a limited time until the accepted writes and their transactions have finished.
+// They need other nodes, so Drain must be called while those are still reachable.
 func (h *Host) Drain() { h.raft.drain() }
 
 // Led is a group that this node leads.
@@ -191,7 +191,7 @@ func (h *Host) Led() []Led {
 	return led
 }
 
-// Current reports whether all replicas of this node can be read. While one catches up, others are asked.
+// Current reports whether all replicas on this node can serve reads. While a replica catches up, its reads go to other nodes.
 func (h *Host) Current() bool {
 	return h.raft == nil || !slices.ContainsFunc(h.raft.allGroups(), func(g *groupLog) bool {
 		r := g.Replica.Load()
@@ -210,8 +210,8 @@ func (h *Host) Applied() map[int]uint64 {
 	return applied
 }
 
-// LeaderNode returns the node that leads a group as this node's replica knows; "" if there is no
-// replica here, or it knows no leader, or it takes itself for the leader and does not answer.
+// LeaderNode returns the node that leads a group, according to the local replica. It returns "" if there is no local replica,
+// if that replica knows no leader, or if it considers itself the leader but does not respond to proposals.
 func (h *Host) LeaderNode(group base.GroupID) string {
 	g := h.raft.group(group)
 	if term, leads := g.LeaderTerm(); !h.HasReplica(group) || leads && g.isSilent(term) {
@@ -223,9 +223,9 @@ func (h *Host) LeaderNode(group base.GroupID) string {
 // Leads reports whether this node leads a shard, as far as it knows.
 func (h *Host) Leads(shard base.ShardID) bool { return h.log.Leads(shard) }
 
-// SetFullNodes sets the nodes whose disks are full. A group that this node leads refuses writes that
-// need space while a majority of its replicas has none. Otherwise the full ones would follow until
-// not even entries that free space fit on their disks.
+// SetFullNodes sets the nodes whose disks are full. A group that this node leads refuses writes that need space unless a
+// majority of its voters has room. Otherwise the full followers would keep accepting entries, until not even the entries that
+// free space fit on their disks.
 func (h *Host) SetFullNodes(ctx context.Context, full map[string]bool) {
 	quorumFull := map[base.GroupID]bool{}
 	if len(full) > 0 {

@@ -9,16 +9,19 @@ import (
 	"github.com/distributedcache/cache/replication/internal/recovery"
 )
 
+// A cut (recovery.Cut) is a consistent snapshot of the whole cluster. A View that reads a cut needs neither locks nor
+// validation, but taking the cut briefly pauses writes. These limits decide when a View switches to one.
 const (
-	// slowRun is how long the function of a View must take for a cut to be cheaper than another optimistic attempt.
+	// slowRun is the run time of a View's function above which a cut is cheaper than another optimistic attempt.
 	slowRun = time.Second
-	// maxLockedRun is how long it must take for a cut to be cheaper than read locks.
+	// maxLockedRun is the run time above which a cut is cheaper than read locks.
 	maxLockedRun = 100 * time.Millisecond
-	// attemptsWithoutCut is after how many attempts a View gives up on read locks, as when each run reads other keys.
+	// attemptsWithoutCut is the number of attempts after which a View gives up on read locks. They do not help if each run reads
+	// different keys.
 	attemptsWithoutCut = 16
 )
 
-// shouldPin reports whether a View continues on a cut after a failed attempt.
+// shouldPin reports whether a View should switch to a cut after a failed attempt.
 func shouldPin(attempt int, last *Tx) bool {
 	switch {
 	case last.overflowed, attempt >= attemptsWithoutCut:
@@ -29,7 +32,7 @@ func shouldPin(attempt int, last *Tx) bool {
 	return last.took >= slowRun
 }
 
-// PinnedView runs fn once, without locks, on a consistent state of all shards that has every acknowledged write.
+// PinnedView runs fn once, without locks, on a consistent state of all shards that includes every acknowledged write.
 func (h *Host) PinnedView(ctx context.Context, limits base.Limits, fn func(*Tx) error) error {
 	tx, err := h.newTx(ctx, limits, true, false)
 	if err != nil {
@@ -69,7 +72,7 @@ func (h *Host) viewCut(ctx context.Context, limits base.Limits, fn func(*Tx) err
 }
 
 func (h *Host) takeCut(ctx context.Context) (*recovery.Cut, error) {
-	now := base.VersionAt(h.Now()) // a later time could expire an item whose renewal the snapshot lacks
+	now := base.VersionAt(h.Now()) // read first: a later time could expire an item whose renewal is missing from the snapshot
 	snapshot, err := h.raft.cfg.ViewSnapshot(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("pin a snapshot: %w", err)

@@ -10,21 +10,24 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// A pipelined Update reads what the one before it is still committing, and commits only if the key then has that value
-// and expiry. Safety rests on that condition alone. See "Pipelined updates" in TRANSACTIONS.md.
+// A pipelined Update reads the values that the preceding Update is still committing. These uncommitted values are called
+// guesses. The Update commits only if each key then has the guessed value and expiry, and safety depends on that check alone.
+// See "Pipelined updates" in TRANSACTIONS.md.
 
 const (
 	// pipelinedAttempts is how many runs of a call may be pipelined. It leaves two ordinary ones before the call takes a claim.
 	pipelinedAttempts = attemptsWithoutClaim - 2
-	// maxPipelineDepth bounds the commits under way for one key, and so the runs that one failure wastes. They fill a log entry.
+	// maxPipelineDepth bounds the commits in progress for one key, and so the runs that one failure wastes. That many commits
+	// fill one log entry.
 	maxPipelineDepth = maxBatchWrites
 )
 
-// mayPipeline reports whether all members can check a read by its content. A standalone node stores no commands.
+// mayPipeline reports whether all members can validate a read by its content. A standalone node always can, because it does not
+// store commands.
 func (h *Host) mayPipeline() bool { return h.raft == nil || h.Finalized() }
 
-// follow takes the guesses for the next run, and waits for the pipelined commits that it cannot build on. It reports
-// whether the run can do without a read barrier.
+// follow fetches the guesses for the next run, and waits for the pipelined commits that the run cannot build on. It reports
+// whether the run can skip the read barrier.
 func (u *update) follow(ctx context.Context, last *Tx) (unconfirmed bool) {
 	p := u.h.pipeline
 	if p.Idle() || u.turn != nil {
@@ -44,8 +47,9 @@ func (u *update) follow(ctx context.Context, last *Tx) (unconfirmed bool) {
 	return !waited
 }
 
-// confirmGuesses reports whether all that a run has read was true at one moment. It drops the run's writes, and has the log
-// check its reads right behind its predecessors, so that a declined call does not hold up those after it.
+// confirmGuesses reports whether everything that a run has read was valid at one moment. It drops the run's writes, and
+// proposes its reads for validation directly after its predecessors. A call that commits nothing, such as a declined payment,
+// therefore does not hold up the calls after it.
 func (u *update) confirmGuesses(ctx context.Context, tx *Tx) bool {
 	tx.dropWrites()
 	txn := tx.txn(base.TxOptions{})
@@ -60,7 +64,7 @@ func (u *update) confirmGuesses(ctx context.Context, tx *Tx) bool {
 	return txn.Result.Status == logentry.StatusApplied
 }
 
-// proposePipelined proposes the transaction of a run behind its predecessors, and lets the next call build on its writes.
+// proposePipelined proposes the transaction of a run after those of its predecessors, and lets the next call build on its writes.
 func (u *update) proposePipelined(ctx context.Context, tx *Tx, txn *logentry.Txn, writes []inflight.Guess,
 	propose func(context.Context, *logentry.Txn) error,
 ) error {
@@ -90,7 +94,8 @@ func (u *update) proposePipelined(ctx context.Context, tx *Tx, txn *logentry.Txn
 	}
 	applied = txn.Result.Status == logentry.StatusApplied && !txn.Result.Replayed
 	if txn.Result.Status == logentry.StatusConflict && !link.Conflicted(ctx) && wasQueued {
-		// Another writer has interfered. This call now holds the queue until it wins, so that no chain fails with it again.
+		// Another writer has interfered. This call now keeps its place in the queue until it succeeds, so that it cannot break
+		// another chain of pipelined commits.
 		u.pipelined = false
 	}
 	return nil

@@ -31,41 +31,41 @@ type Router = transport.Router
 type Network = mux.Network
 
 const (
-	// raftTick is the unit of raft's clock. Each wakes the node, so there are as few as elections allow: a leader
-	// sends heartbeats every heartbeatTicks, and is replaced after electionTicks without one.
+	// raftTick is the unit of Raft's clock. Each tick wakes the node, so ticks are as long as fast elections allow. A leader
+	// sends heartbeats every heartbeatTicks, and is replaced after electionTicks without a heartbeat.
 	raftTick       = 100 * time.Millisecond
 	electionTicks  = 5
 	heartbeatTicks = 1
 	// waitUnit is the unit of the timeouts of this package: a fifteenth of an election timeout.
 	waitUnit = raftTick * electionTicks / 15
-	// requestTimeout is after what time an undecided write ends with an unknown outcome.
+	// requestTimeout is the time after which an undecided write fails with an unknown outcome.
 	requestTimeout = 30 * time.Second
 )
 
 // RaftConfig says how the shards of a node are replicated.
 type RaftConfig struct {
-	// Dir has the raft log, on FS; nil is the file system of the operating system.
+	// Dir is the directory of the Raft log, on FS. A nil FS means the operating system's file system.
 	Dir string
 	FS  storage.FS
-	// NotesDir has small records about the replicas of this node. They tell a replica that has lost
-	// its log from a new one, so they must not be lost with Dir. "" is a directory beside Dir.
+	// NotesDir holds small files about this node's replicas. They distinguish a replica that has lost its log from a new one, so
+	// they must survive the loss of Dir. The default is a sibling directory of Dir.
 	NotesDir string
-	// Node is the id of this node, and Address what others pass to Network.Dial to reach it.
+	// Node is the ID of this node. Address is what other nodes pass to Network.Dial to reach it.
 	Node    string
 	Address string
 	Network Network
 	// Router sends requests to the nodes that lead shards.
 	Router Router
-	// Holders returns the nodes that should have a replica of a shard; nil: this node begins no comparisons.
+	// Holders returns the nodes that should have a replica of a shard. If it is nil, this node starts no replica comparisons.
 	Holders func(base.ShardID) []string
 	// ViewSnapshot calls Host.ViewSnapshot with all nodes that may serve. If it is nil, views of several groups cannot be pinned.
 	ViewSnapshot func(context.Context) (*Snapshot, error)
 	// Replicaless returns the nodes that take part without replicas, and so have no Raft address. It may be nil.
 	Replicaless func() []string
-	// LogBytes is the size of the raft log of the node at rest, or half of the data if that is more.
+	// LogBytes is the target size of the node's Raft log. The log may grow to half the size of the data if that is more.
 	LogBytes int64 // 0 = 64 MiB
-	// SnapshotEntries is after how many entries the log of a shard is compacted whatever its size,
-	// but for the newest KeepEntries.
+	// SnapshotEntries is the number of entries after which a group's log is compacted regardless of its size. The newest
+	// KeepEntries entries are retained.
 	SnapshotEntries uint64 // 0 = by size only
 	KeepEntries     uint64
 	// SnapshotBytesPerSecond bounds the rate at which shards are copied to other nodes; 0 = no bound.
@@ -76,23 +76,23 @@ type RaftConfig struct {
 	ReadLeases bool
 	// LeaseFaults is nil outside the tests of this module.
 	LeaseFaults *leasefault.Faults
-	// Format tells whether all members know commands of version 2; nil if they do.
+	// Format reports which formats all members support. If it is nil, they support all formats.
 	Format Format
-	// OnFail is called once, on a goroutine of the Host, when this node has failed, for instance its
-	// disk. It must not call Close.
+	// OnFail is called once, on a goroutine of the Host, when this node has failed, for example because of a disk error. It must
+	// not call Close.
 	OnFail func(error)
 
-	tune      func(*config.NodeHostConfig) // for measurements
+	tune      func(*config.NodeHostConfig) // lets benchmarks adjust dragonboat's configuration
 	fullBatch int                          // 0 = fullBatchCommands
-	// applyDuringSnapshot breaks snapshots, for tests that must be able to fail.
+	// applyDuringSnapshot makes cluster snapshots inconsistent on purpose, to show that tests detect that.
 	applyDuringSnapshot bool
-	// applyLock, if set, is held while entries are applied, and unapplied is raftnode.Config.MaxUnappliedBytes: for tests
-	// with replicas that lag behind.
+	// applyLock and unapplied let tests make a replica lag. applyLock, if set, is held while entries are applied. unapplied
+	// sets raftnode.Config.MaxUnappliedBytes.
 	applyLock sync.Locker
 	unapplied uint64
 }
 
-// notesSuffix makes the default NotesDir of Dir.
+// notesSuffix is appended to Dir to form the default NotesDir.
 const notesSuffix = "-replicas"
 
 func (c RaftConfig) withDefaults() RaftConfig {
@@ -106,7 +106,7 @@ func (c RaftConfig) withDefaults() RaftConfig {
 	return c
 }
 
-// validate returns why OpenRaft cannot work with c.
+// validate returns an error if OpenRaft cannot work with c.
 func (c RaftConfig) validate() error {
 	if c.Network == nil || c.Dir == "" || c.Router == nil || c.Node == "" || c.Address == "" {
 		return fmt.Errorf("%w: a replicated node requires a name, an address, a directory, a network and a peer transport", base.ErrInvalid)
@@ -154,7 +154,7 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 		nc.Leases = lease.NewKeeper(rc.LeaseFaults)
 		h.Leases = reads.NewLeaseReads()
 	}
-	// These are not called before there are replicas.
+	// These callbacks are not called until a replica has started, so l need not be open yet.
 	nc.ProposeNoop = l.appendEmptyEntry
 	nc.Avoided = func(id base.GroupID) bool { return h.withholdsCopy(l.group(id)) }
 	nc.ConfirmLeader = func(ctx context.Context, id base.GroupID) bool { return l.group(id).ConfirmLeader(ctx) }
@@ -169,7 +169,7 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 	}
 	l.open(h, engine)
 	h.cuts = recovery.NewCuts(h.takeCut, func() int { return len(h.raft.replicaless()) })
-	h.raft, h.maxRequestAge = l, 2*requestTimeout // a write may be proposed for so long after its caller has gone
+	h.raft, h.maxRequestAge = l, 2*requestTimeout // a write may be proposed for this long after its caller has given up
 	h.workers.Go(engine.Watch)
 	h.start(l)
 	return h, nil
@@ -208,7 +208,7 @@ func (l *raftLog) open(h *Host, engine *raftnode.Node) {
 	l.txns.Turns = inflight.NewTurns(shards{l}, l.reads.CallTimeout)
 }
 
-// newOrigin returns a number that no other opening of a log has.
+// newOrigin returns a random number that identifies the entries which this node proposes until it closes its log.
 func newOrigin() uint64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // never fails

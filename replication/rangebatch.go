@@ -8,17 +8,18 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// RangeBatch is a batch that deletes ranges before its writes. It runs as the function of an Update, which finds the keys of
-// the ranges. The writes keep their conditions, so the shards judge them as those of any batch: by the state before the batch,
-// and with a refusal that is remembered for the request id.
+// RangeBatch is a batch that deletes ranges before it applies its writes. It runs as the function of an Update, which finds the
+// keys in the ranges. The writes keep their conditions, so the shards treat them as in any other batch: they evaluate them
+// against the state before the batch, and remember a refusal under the request ID.
 type RangeBatch struct {
 	Ranges []base.Range
 	Writes []base.Write
 
-	tx   *Tx     // of the last run
+	tx   *Tx     // the last run
 	at   []int   // for each of Writes, its index in tx.writes
-	sums []int64 // for each of Writes, the sum of an add to a key of the ranges
-	// unsettled is the one of Writes that has ended the last run, as it fails on a key of the ranges; nil if none has.
+	sums []int64 // for each of Writes, its sum if it adds to a key that the batch has just deleted
+	// unsettled is the element of Writes that aborted the last run, because it failed on a key that the batch had just deleted.
+	// It is nil otherwise.
 	unsettled *base.Write
 }
 
@@ -61,8 +62,8 @@ func (b *RangeBatch) Run(tx *Tx) error {
 	return nil
 }
 
-// Results returns the results of Ranges and then those of Writes, from the version and the error of the Update. A
-// repetition of a request has the versions of its puts only.
+// Results returns the results of Ranges followed by those of Writes, given the version and the error of the Update. For a retry
+// of a request that was already applied, the results have only the versions of the puts.
 func (b *RangeBatch) Results(version base.Version, err error) []base.Result {
 	all := make([]base.Result, len(b.Ranges), len(b.Ranges)+len(b.Writes))
 	for i, r := range b.Ranges {
@@ -85,7 +86,7 @@ func (b *RangeBatch) Results(version base.Version, err error) []base.Result {
 	return all
 }
 
-// decided returns the results of all writes of the last run; nil if the shards have not judged that run.
+// decided returns the results of all writes of the last run, or nil if the shards have not decided that run.
 func (b *RangeBatch) decided(err error) []base.Result {
 	if b.tx == nil || b.tx.result == nil {
 		return nil

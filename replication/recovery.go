@@ -13,8 +13,8 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Adopt turns the store of a node without peers into the first replicas of its shards. It may be
-// repeated until the store belongs to a cluster. Versions continue where they were.
+// Adopt turns the shards of a standalone store into the first replicas of a cluster. It may be repeated until the store belongs
+// to a cluster. Versions continue from where they were.
 func Adopt(store *storage.Store) error {
 	head, err := sololog.LoadHead(store)
 	if err != nil {
@@ -40,8 +40,8 @@ func IsFenced(store *storage.Store) (bool, error) {
 	return err == nil && site.Fenced, err
 }
 
-// Lineage returns how the id of a cluster has to begin that a store of a node without peers founds: then the cluster has
-// the lineage of the store, and watches go on with their cursors.
+// Lineage returns the prefix that a cluster's ID must have when the cluster is bootstrapped from this standalone store. With
+// that prefix, the cluster inherits the store's lineage, so watch cursors stay valid.
 func Lineage(store *storage.Store) (string, error) {
 	l, err := sololog.OpenLineage(store, true)
 	if err != nil {
@@ -51,14 +51,14 @@ func Lineage(store *storage.Store) (string, error) {
 	return fmt.Sprintf("%08x", id), err
 }
 
-// MakeStandalone turns a store that was restored from a Snapshot into that of a node without peers.
-// It has no effect on one that is that already.
+// MakeStandalone converts a store that was restored from a Snapshot into the store of a standalone node. It has no effect on a
+// store that is already standalone.
 func MakeStandalone(store *storage.Store) error {
 	_, err := recovery.LeaveSite(store, "")
 	return err
 }
 
-// FormerSite describes the site whose data a restored or recovered store has.
+// FormerSite describes the site from which the data of a restored or recovered store came.
 type FormerSite = recovery.FormerSite
 
 // LeaveSite is MakeStandalone, and returns the site that the store has left. cluster is empty for the data of a standalone node.
@@ -69,18 +69,17 @@ func LeaveSite(store *storage.Store, cluster string) (FormerSite, error) {
 // RecoverConfig says what to recover, and into which directory.
 type RecoverConfig = recovery.Config
 
-// Recover makes the data directory of a node without peers from the directories that are left of a
-// cluster: see internal/recovery.
+// Recover creates the data directory of a standalone node from the surviving directories of a cluster. See internal/recovery.
 func Recover(ctx context.Context, cfg RecoverConfig) (base.RecoverReport, error) {
 	return recovery.Run(ctx, cfg)
 }
 
-// Reshard fills a store that has another number of shards: see internal/recovery.
+// Reshard copies a store into one with a different number of shards. See internal/recovery.
 func Reshard(ctx context.Context, from, into *storage.Store) error {
 	return recovery.Reshard(ctx, from, into)
 }
 
-// UncopiedRequests returns how many of the oldest request IDs Reshard leaves out for a store with so many shards.
+// UncopiedRequests returns how many of the oldest request IDs Reshard would omit for a store with the given number of shards.
 func UncopiedRequests(from *storage.Store, shards int) (int, error) {
 	return kvfsm.UncopiedRequests(from, shards)
 }
@@ -93,9 +92,9 @@ func RollForward(ctx context.Context, store *storage.Store, changes iter.Seq2[[]
 // Snapshot is a consistent state of all shards of a cluster: see internal/recovery.
 type Snapshot = recovery.Snapshot
 
-// Snapshot returns a state of all shards that has everything that was acknowledged anywhere before
-// the call. nodes are all that may serve, bystanders those of them whose disks are not to be used. Writes wait for some
-// milliseconds. The caller has to close the snapshot.
+// Snapshot returns a consistent state of all shards that includes every write acknowledged by any node before the call. nodes
+// lists all nodes that may be serving requests. bystanders is the subset of them whose disks must not be used. Writes pause for
+// a few milliseconds. The caller must close the snapshot.
 func (h *Host) Snapshot(ctx context.Context, nodes []string, bystanders ...string) (*Snapshot, error) {
 	if err := h.Barrier(ctx); err != nil { // waits until all groups have leaders
 		return nil, err
@@ -106,7 +105,8 @@ func (h *Host) Snapshot(ctx context.Context, nodes []string, bystanders ...strin
 // replicas implements recovery.Replicas.
 type replicas struct{ *Host }
 
-// Machines implements recovery.Replicas. The replicas of an outvoted node count only while they serve reads.
+// Machines implements recovery.Replicas. If this node's data differs from that of the majority (Outvoted), its replicas count
+// only while they still serve reads.
 func (h replicas) Machines() map[base.ShardID]*kvfsm.Machine {
 	all := map[base.ShardID]*kvfsm.Machine{}
 	for _, s := range h.Shards {

@@ -15,9 +15,9 @@ const (
 	// replayBytes is the size from which a Replay should be committed at the next transaction boundary. It keeps the apply loops
 	// responsive, and the copies that Raft makes small.
 	replayBytes = 512 << 10
-	// maxReplayBytes leaves room for the state of the site in the largest command.
+	// maxReplayBytes is the largest command size, minus room for the state of the site.
 	maxReplayBytes = logentry.MaxCommandBytes - 1<<20
-	// replayOverhead bounds what a write takes besides its key and value.
+	// replayOverhead bounds the encoded size of a write, excluding its key and value.
 	replayOverhead = 48
 )
 
@@ -29,17 +29,17 @@ type Replay struct {
 	writes  map[base.ShardID]map[base.Key]base.Write
 	records map[base.ShardID][]logentry.SiteRecord
 	clears  []logentry.Clear
-	// The next two include replaced changes, whose memory may still be in use.
+	// count and bytes include changes that a later one has replaced, because their memory may still be in use.
 	count int
 	bytes int
 }
 
-// NewReplay returns an empty Replay that continues a state without pending range deletions.
+// NewReplay returns an empty Replay that continues from a site state. That state must have no pending range deletions.
 func (h *Host) NewReplay(from *Site) *Replay {
 	return &Replay{h: h, from: from, writes: map[base.ShardID]map[base.Key]base.Write{}, records: map[base.ShardID][]logentry.SiteRecord{}}
 }
 
-// Continue makes the Replay follow a later state, between which nothing was replayed.
+// Continue rebases the Replay on a later site state. Nothing may have been replayed between the two states.
 func (r *Replay) Continue(from *Site) { r.from = from }
 
 // Due reports whether the Replay must be committed before a change with a later version is added.
@@ -50,7 +50,7 @@ func (r *Replay) Fits(c *storage.Change) bool {
 	return r.count < base.HardMaxBatchOps && r.bytes+c.Bytes() <= maxReplayBytes
 }
 
-// Add adds the next change, and keeps its value.
+// Add adds the next change. It retains the change's value without copying it.
 func (r *Replay) Add(ctx context.Context, c *storage.Change) error {
 	switch {
 	case base.IsFeedRecord(c.Kind, c.Key):
@@ -84,7 +84,7 @@ func (r *Replay) addRecord(c *storage.Change) error {
 		r.bytes += record.Bytes()
 	case kvfsm.FeedClear:
 		r.clears = append(r.clears, logentry.Clear{Shard: f.Shard, Range: f.Range})
-	case kvfsm.FeedPolicy: // a standby gets it from another object, without the delay
+	case kvfsm.FeedPolicy: // ignored: a standby reads the policy from a separate archive object, without the replay delay
 		r.bytes += c.Bytes()
 	}
 	r.count++

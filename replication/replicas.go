@@ -17,13 +17,13 @@ type ReplicaSpec = raftnode.ReplicaSpec
 // LocalReplica is a replica that a node has on its disk.
 type LocalReplica = raftnode.ReplicaID
 
-// StartReplica starts this node's replica of a group, unless it runs. ErrCorrupt means that the
-// replica is damaged: it must be removed, and the cluster has to add another one. ErrInvalid means
-// that the node has another replica of the group, which must be removed first.
+// StartReplica starts this node's replica of a group, unless it is already running. ErrCorrupt means that the replica is
+// corrupt: it must be removed, and the cluster has to add another one. ErrInvalid means that the node has another replica of
+// the group, which must be removed first.
 func (h *Host) StartReplica(_ context.Context, spec ReplicaSpec) error {
 	l := h.raft
 	if err := l.engine.Failed(); err != nil {
-		return err // on a failed disk another call may hold changing forever
+		return err // checked first, because a call that hangs on the failed disk may hold l.changing forever
 	}
 	l.changing.Lock()
 	defer l.changing.Unlock()
@@ -39,16 +39,16 @@ func (h *Host) StartReplica(_ context.Context, spec ReplicaSpec) error {
 		return err
 	}
 	g.SetReplica(reads.NewGroupReplica(spec.Replica, m, false))
-	if l.engine.IsDamaged(LocalReplica{Group: spec.Group, Replica: spec.Replica}) { // OnDamage may have come before that
+	if l.engine.IsDamaged(LocalReplica{Group: spec.Group, Replica: spec.Replica}) { // OnDamage may have run before SetReplica
 		g.Drop(spec.Replica)
 	}
-	g.Regrouped() // it may have got its shards before that
+	g.Regrouped() // the group may have taken its shards before SetReplica
 	l.reads.Tasks.Spawn(g.CatchUp)
 	return l.fence.Err()
 }
 
-// RemoveReplica stops this node's replica of a group and deletes its data and its log, also if it
-// does not run. The group must no longer have it as a member. After an error it can be repeated.
+// RemoveReplica stops this node's replica of a group, if it is running, and deletes its data and its log. The replica must
+// already have been removed from the group's membership. The call can be retried after an error.
 func (h *Host) RemoveReplica(ctx context.Context, group base.GroupID) error {
 	l := h.raft
 	return l.engine.UnlessFailed(func() error {
@@ -84,13 +84,15 @@ func (h *Host) GroupsWithData() (groups []base.GroupID, err error) {
 	return groups, nil
 }
 
-// GroupsWithRecords returns the groups of several shards of which this node has records. An ended group has nothing else.
+// GroupsWithRecords returns the multi-shard groups whose metadata is stored on this node. That metadata is all that remains of
+// a group whose shards were regrouped.
 func (h *Host) GroupsWithRecords() ([]base.GroupID, error) { return kvfsm.GroupsWithRecords(h.Store) }
 
 // LocalReplicas returns the replicas that this node has on its disk, whether they run or not.
 func (h *Host) LocalReplicas() ([]LocalReplica, error) { return h.raft.engine.LocalReplicas() }
 
-// MarkLog dates the raft log durably with a number. After an error the log may have that mark or the former.
+// MarkLog durably stores a number in the Raft log, by which a later start can detect that the log was replaced with an older
+// copy. After an error, the log has either the new mark or the previous one.
 func (h *Host) MarkLog(ctx context.Context, mark uint64) error {
 	return h.raft.engine.MarkLog(ctx, mark)
 }
@@ -98,7 +100,7 @@ func (h *Host) MarkLog(ctx context.Context, mark uint64) error {
 // FoundLogMark returns the mark that the raft log had when it was opened; 0 if it had none.
 func (h *Host) FoundLogMark() uint64 { return h.raft.engine.FoundLogMark() }
 
-// SetAddress records where the raft of a node can be reached.
+// SetAddress records the address to which Raft messages for a node are sent.
 func (h *Host) SetAddress(node, address string) { h.raft.engine.SetAddress(node, address) }
 
 // replicaless returns the nodes without replicas. The caller owns the result.
@@ -109,14 +111,14 @@ func (l *raftLog) replicaless() []string {
 	return l.cfg.Replicaless()
 }
 
-// SetUnderReplicated says whether shards of the cluster lack copies. Then this node makes and
-// receives copies faster, at the expense of its callers.
-// While there are nodes for all copies, copying is set, and the logs keep what new ones lack.
+// SetUnderReplicated reports the cluster's replication state. lacking says that shards have too few replicas. This node then
+// sends and receives snapshots faster, at the expense of call latency. copying says that new replicas are being filled. The
+// Raft logs then retain the entries that those replicas still need.
 func (h *Host) SetUnderReplicated(lacking, copying bool) {
 	h.raft.engine.PrioritizeSnapshots(lacking, copying)
 }
 
-// ShardBytes returns about how many bytes of data a shard has, by those that this node has copies of; 0 if there are none.
+// ShardBytes estimates the size of a shard, as the average over this node's replicas. It returns 0 if there are none.
 func (h *Host) ShardBytes() int64 {
 	copies := int64(0)
 	for _, s := range h.Shards {
@@ -128,20 +130,20 @@ func (h *Host) ShardBytes() int64 {
 	return bytes / max(copies, 1)
 }
 
-// FailingTransfers returns the receivers of the snapshots from this node that are slow, have started over, or were outrun by writers.
+// FailingTransfers returns the replicas to which this node's snapshot transfers are slow, have restarted, or cannot keep up
+// with new writes.
 func (h *Host) FailingTransfers() []LocalReplica { return h.raft.engine.FailingTransfers() }
 
-// DiskBytes returns what the data of this node take of its disk, with the raft log and shard images
-// that are being sent or received.
+// DiskBytes returns the disk usage of this node's data, including the Raft log and the snapshots being sent or received.
 func (h *Host) DiskBytes() int64 {
 	bytes := h.Store.Stats().DiskBytes
-	if _, hangs := h.Store.Watchdog().Look(); h.raft != nil && !hangs { // metrics and reports have to tell of the hang
+	if _, hangs := h.Store.Watchdog().Look(); h.raft != nil && !hangs { // never block on a hung disk: metrics must be able to report the hang
 		h.raftBytes.Store(h.raft.engine.DiskBytes())
 	}
 	return bytes + h.raftBytes.Load()
 }
 
-// Writable returns why the disk of this node takes no writes, nil if it does.
+// Writable returns an error if this node's disk does not accept writes.
 func (h *Host) Writable() error {
 	if err := h.Store.Writable(); err != nil || h.raft == nil {
 		return err
@@ -157,6 +159,6 @@ func (h *Host) Err() error {
 	return h.raft.fence.Err()
 }
 
-// Fence ends the service of this node for good. Nothing that it sends is delivered any more, and Err
-// and OnFail tell the cause.
+// Fence permanently stops this node from serving. None of its messages is delivered afterwards, and Err and OnFail report the
+// cause.
 func (h *Host) Fence(cause error) { h.raft.fence.Trip(cause) }

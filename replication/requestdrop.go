@@ -10,17 +10,17 @@ import (
 // RequestDrop describes request IDs that the count limit removed before their retention had passed.
 type RequestDrop struct {
 	Shard base.ShardID
-	Age   time.Duration // of the youngest ID
+	Age   time.Duration // of the youngest removed ID
 	At    time.Time
 }
 
 // LastRequestDrop returns the latest drop on a shard that this node led, or nil.
 func (h *Host) LastRequestDrop() *RequestDrop { return h.requestDrop.Load() }
 
-// KeepRequests makes the shards keep request IDs at least so long, whatever the configuration says.
+// KeepRequests sets minimum limits for the retention of request IDs. They override lower limits in the configuration.
 func (h *Host) KeepRequests(least base.RequestLimits) { h.leastRequests.Store(&least) }
 
-// RequireRequests is KeepRequests for the requirements of the cluster. The larger limits of the two apply.
+// RequireRequests is KeepRequests for the cluster-wide settings. The larger limits of the two calls apply.
 func (h *Host) RequireRequests(least base.RequestLimits) { h.clusterRequests.Store(&least) }
 
 // OwnRequestLimits returns the limits that follow from the configuration alone.
@@ -42,7 +42,8 @@ func (h *Host) RequestLimits() base.RequestLimits {
 	return limits
 }
 
-// noteRequestDrop checks a sweep that is about to remove the requests up to a sequence number. now is in microseconds.
+// noteRequestDrop records a RequestDrop if a sweep is about to remove requests whose retention has not passed. to is the highest
+// sequence number that the sweep removes. now is in microseconds.
 func (h *Host) noteRequestDrop(shard base.ShardID, m *kvfsm.Machine, to, now uint64) {
 	limits := h.retention()
 	if to == 0 || m.CallerRequests() <= limits.Requests {

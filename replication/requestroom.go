@@ -24,17 +24,17 @@ func (h *Host) RequestBytes(resample bool) (bytes int64) {
 	return bytes
 }
 
-// SetRequestsFull says whether request IDs take all the space that this node allows them.
+// SetRequestsFull sets whether request IDs have used up the space that this node allows them.
 func (h *Host) SetRequestsFull(full bool) { h.requestsFull.Store(full) }
 
-// RequestsFull returns what SetRequestsFull has said.
+// RequestsFull returns the value that SetRequestsFull has set.
 func (h *Host) RequestsFull() bool { return h.requestsFull.Load() }
 
-// SetClusterRequestsFull says whether that holds for so many nodes that all must refuse new IDs.
+// SetClusterRequestsFull sets whether request IDs have used up their space on so many nodes that all nodes must refuse new IDs.
 func (h *Host) SetClusterRequestsFull(full bool) { h.clusterRequestsFull.Store(full) }
 
-// admitRequest gives a transaction with a request ID the form that the cluster's format allows. It refuses a new ID of a caller
-// while there is no room for it.
+// admitRequest prepares a transaction with a request ID. Before base.Format070, it clears Txn.Home, which older formats cannot
+// store. From that format on, it refuses a new caller-supplied ID while there is no room for IDs. Retries are still accepted.
 func (h *Host) admitRequest(ctx context.Context, txn *logentry.Txn) error {
 	if !h.UsesFormat(base.Format070) {
 		txn.Home = 0

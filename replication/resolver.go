@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// runResolver finishes transactions whose coordinators have not. That may wait for other groups, so it is apart from the sweeper.
-// It takes one shard at a time: each of its commits needs a log entry of its own, and writes wait behind them.
+// runResolver finishes the transactions that their coordinators have abandoned. It may have to wait for other groups, so it runs
+// separately from the sweeper. It handles one shard at a time, because each of its commits needs a separate log entry, which
+// delays other writes.
 //
 // It sleeps while no local replica has an unfinished transaction. Followers count too, so a change of leader need not wake it.
 func (h *Host) runResolver(ctx context.Context) {

@@ -28,7 +28,7 @@ func (h *Host) RestorePoint(ctx context.Context) (base.Version, error) {
 			return point, nil
 		}
 		h.clock.Reach(point)
-		if round > 0 { // a leader limits the stamps of other nodes by its own clock
+		if round > 0 { // wait for the leaders' clocks, which cap the timestamps of other nodes
 			backoff.Sleep(ctx, backoff.Delay(10*time.Millisecond, time.Second, round))
 		}
 		if ctx.Err() != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// maxOverlapChecks bounds the key comparisons for one entry, because they run under groupLog.mu. It is about a millisecond.
+// maxOverlapChecks bounds the key comparisons for one entry, because they run under groupLog.mu. They take about a millisecond.
 const maxOverlapChecks = 1 << 16
 
 // entryWrites decides whether a transaction that scanned may join a log entry.
@@ -18,12 +18,12 @@ const maxOverlapChecks = 1 << 16
 // when one might. The zero value is ready for use.
 type entryWrites struct {
 	byShard map[base.ShardID][]*logentry.Command // built when the first transaction with a scan arrives
-	indexed int                                  // members of the entry that are in byShard
+	indexed int                                  // number of the entry's transactions that are already in byShard
 	checks  int
 }
 
-// mayChangeScans reports whether a member of the entry may write into a range that txn scanned. Each call
-// passes the members of the previous call and any that were added since.
+// mayChangeScans reports whether one of members, the transactions already in the entry, may write into a range that txn scanned.
+// Each call must pass the members of the previous call, followed by any that were added since.
 func (e *entryWrites) mayChangeScans(members []*inflight.Pending, txn *logentry.Txn) bool {
 	if !txn.HasRanges() && !txn.Parts[0].Command.ClearsPrimaries() {
 		return false
@@ -78,5 +78,5 @@ func mayWriteIn(cmd *logentry.Command, r base.Range) bool {
 	case logentry.StepDeleteRange, logentry.StepClear:
 		return cmd.Range.Overlaps(r)
 	}
-	return true // a commit does not carry the keys that were prepared
+	return true // assume so: a commit step does not list the keys that it writes
 }

@@ -2,15 +2,16 @@ package replication
 
 import "sync/atomic"
 
-// Shortcuts counts how often the transactions of a node took paths that only save work. Campaigns use it to show that they cover them.
+// Shortcuts counts how often the transactions of a node took an optional fast path. Fault-injection tests use the counts to show
+// that they exercise those paths.
 type Shortcuts struct {
-	FilteredIDs       int64 // request IDs that the present replicas knew to be new without a read
+	FilteredIDs       int64 // request IDs that the filters of the current replicas recognized as new without a read
 	UnconfirmedReruns int64 // reruns without a read barrier
 	HeldCommits       int64 // commits that held their keys in the node's queue before any conflict of their own
 	EarlyHandovers    int64 // standalone commits whose successors ran before the sync
 }
 
-// shortcutCounters has those counts of Shortcuts that the Host keeps itself.
+// shortcutCounters holds the counters of Shortcuts that the Host maintains itself.
 type shortcutCounters struct {
 	unconfirmedReruns atomic.Int64
 	heldCommits       atomic.Int64

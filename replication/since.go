@@ -9,16 +9,20 @@ import (
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
-// A group remembers the entries of a bounded number of origins, and each start of a node is a new one. So where processes come and
-// go, it may have forgotten an entry that is retried. logentry.Entry.Since lets it refuse such an entry instead of applying it twice.
-// A node changes its Since only while none of its entries is undecided. The floor of the next entry then excludes all earlier ones.
+// An origin is the random number that identifies a node's entries, and each start of a node creates a new one. A group remembers
+// the entries of a bounded number of origins. If many processes start and stop, it may therefore have forgotten an entry that
+// is being retried. logentry.Entry.Since, a log index from before the entry's first proposal, lets the group refuse such an
+// entry instead of applying it twice.
+//
+// A node changes its Since only while none of its entries is undecided. The floor of its next entry then rules out all earlier
+// entries.
 
 // originExpiredError says that a group has refused an entry, because it may have forgotten its origin. That attempt was not applied.
 type originExpiredError struct {
 	index uint64 // of the refused entry, which serves as the next Since
 }
 
-// originExpiredDetails is the kind of the details by which an originExpiredError travels to another process.
+// originExpiredDetails identifies the error details with which an originExpiredError is sent to another process.
 const originExpiredDetails = transport.NotLeaderDetails + 1
 
 // Error implements error.
@@ -57,8 +61,8 @@ func (g *groupLog) expire(b *proposalBatch, refusal *originExpiredError) error {
 	return b.failure(refusal)
 }
 
-// renewSince sets the Since of the next batch, and reports whether that may start. After a refusal, it has to wait for the
-// batches in flight. REQUIRES: g.mu is held, and no batch is unresolved.
+// renewSince sets the Since of the next batch, and reports whether that batch may start. After a refusal, the next batch has to
+// wait for the batches in flight. REQUIRES: g.mu is held, and no batch is unresolved.
 func (g *groupLog) renewSince() (mayStart bool) {
 	if len(g.mu.inFlight) > 0 {
 		return g.mu.refusedAt <= g.mu.since

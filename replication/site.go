@@ -18,7 +18,7 @@ import (
 // siteShard stores the state of the site, and decides every change of it.
 const siteShard base.ShardID = 0
 
-// maxParallelSiteCommands bounds the commands of one fence or promotion. Those of a group share log entries.
+// maxParallelSiteCommands bounds the concurrent commands of one fence or promotion. Commands for one group share log entries.
 const maxParallelSiteCommands = 64
 
 // Site is what a shard stores about the role of its site. Package standby defines its State.
@@ -42,7 +42,7 @@ func MakeStandby(store *storage.Store, position base.Version, state []byte) erro
 	return kvfsm.Save(b)
 }
 
-// StoreSite is MakeStandby for the state of a primary, so it fences nothing.
+// StoreSite is like MakeStandby, but stores the first state of a primary site, and so fences no shard.
 func StoreSite(store *storage.Store, state []byte) error {
 	if site, err := kvfsm.LoadSite(store.Space(siteShard)); err != nil || site.Sequence != 0 {
 		return err
@@ -57,7 +57,7 @@ func StoreSite(store *storage.Store, state []byte) error {
 // ReadSite returns the current state of the site. The read is linearizable.
 func (h *Host) ReadSite(ctx context.Context) (*Site, error) { return h.readSite(ctx, siteShard) }
 
-// ReadAnySite returns the current record of whichever group responds first. Afterward, Lineage is current too.
+// ReadAnySite returns the current Site record of whichever group responds first. Afterward, Host.Lineage is up to date too.
 func (h *Host) ReadAnySite(ctx context.Context) (*Site, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -94,7 +94,7 @@ func (h *Host) readSite(ctx context.Context, shard base.ShardID) (*Site, error) 
 	return site, nil
 }
 
-// readLocalSite returns nil if this node has no current replica of the shard.
+// readLocalSite reads a shard's Site record linearizably. It returns nil if this node has no current replica of the shard.
 func (h *Host) readLocalSite(ctx context.Context, shard base.ShardID) (*Site, error) {
 	s := h.Shard(shard)
 	for replica := s.Readable(); replica != nil; replica = s.Readable() {
@@ -124,7 +124,7 @@ func (h *Host) handleSite(ctx context.Context, shard base.ShardID) ([]byte, erro
 	return site.Append(nil), nil
 }
 
-// noteSite keeps the newest record that this node has read.
+// noteSite caches a Site record in h.site, unless this node has already read a newer one.
 func (h *Host) noteSite(site *Site) {
 	for {
 		old := h.site.Load()
@@ -135,7 +135,7 @@ func (h *Host) noteSite(site *Site) {
 	}
 }
 
-// LocalSite returns the newest record among this node's replicas, or nil if it has none. It does not wait.
+// LocalSite returns the newest Site record among this node's replicas, or nil if it has no replica. It does not wait.
 func (h *Host) LocalSite() (newest *Site) {
 	for _, s := range h.Shards {
 		if r := s.Replica(); r != nil && (newest == nil || r.Machine.Site().Sequence > newest.Sequence) {
@@ -145,8 +145,8 @@ func (h *Host) LocalSite() (newest *Site) {
 	return newest
 }
 
-// StoredSite is LocalSite for a node whose replicas may not have started yet. It skips unreadable shards, which fail by
-// themselves, and never returns nil.
+// StoredSite is LocalSite for a node whose replicas may not have started yet. It never returns nil. It skips unreadable shards,
+// whose errors are reported when they start.
 func (h *Host) StoredSite() *Site {
 	newest := &Site{}
 	for _, s := range h.Shards {
@@ -187,7 +187,7 @@ func (h *Host) UpdateSite(ctx context.Context, from *Site, state []byte) (*Site,
 	if _, err := h.proposeSite(ctx, sitePart(siteShard, logentry.Site{Sequence: next.Sequence, State: state})); err != nil {
 		return nil, err
 	}
-	if h.raft == nil && h.cfg.SyncInterval > 0 { // the other site acts on this state, so a crash must not take it back
+	if h.raft == nil && h.cfg.SyncInterval > 0 { // the other site acts on this state, so it must survive a crash
 		return &next, h.Store.Sync()
 	}
 	return &next, nil
@@ -218,8 +218,8 @@ func (h *Host) ResumeShards(ctx context.Context, from *Site) error {
 	return err
 }
 
-// OpenShards makes the shards of a standby accept writes, in a new lineage that starts after the version fork. A replay
-// does not carry table guards, so from base.Format070 on the shards get those of the replayed tables in the same command.
+// OpenShards makes the shards of a standby accept writes, in a new lineage that starts after the version fork. Replayed changes
+// do not include table guards, so from base.Format070 on, the same command installs guards for the replayed tables.
 func (h *Host) OpenShards(ctx context.Context, from *Site, lineage uint32, fork base.Version, archived bool, guards []base.TableGuard) error {
 	open := logentry.Site{Op: logentry.SiteOpen, Sequence: from.Sequence, Version: fork}
 	if archived {

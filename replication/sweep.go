@@ -26,19 +26,19 @@ const (
 	sweepLimit = 256
 	// A shard's turn ends after sweepRounds commands or after sweepTurn, so that a backlog does not delay the other shards.
 	sweepRounds, sweepTurn = 16, 100 * time.Millisecond
-	// parallelSweeps is how many shards are swept at a time. One command in flight removes less than a few hundred
-	// writers add.
+	// parallelSweeps is how many shards are swept concurrently. With only one command in flight, the sweeper would remove keys
+	// more slowly than a few hundred writers add them.
 	parallelSweeps = 8
-	// sweepTimeout bounds one command. It is longer than callers wait in an overload, when the sweeps have to go on.
+	// sweepTimeout bounds one command. It exceeds the queueing delay under overload, when sweeps must still succeed.
 	sweepTimeout = 5 * time.Second
-	// sweepPatience is how long locks may keep an expired key from being removed before the sweep waits for them as a write does, for
-	// at most resolveTimeout.
+	// sweepPatience is how long locks may delay the removal of an expired key. After that, the sweep waits for the locks as a
+	// write would, for at most resolveTimeout.
 	sweepPatience = 5 * time.Second
-	// sweepWarnInterval is how long sweeps fail before the log tells of it, and again.
+	// sweepWarnInterval is how long sweeps must keep failing before a warning is logged, and the time between such warnings.
 	sweepWarnInterval = time.Minute
 )
 
-// everySweep calls fn once in each sweepInterval, until ctx ends. fn may sleep until there is work, and reports whether it has.
+// everySweep calls fn once per sweepInterval, until ctx ends. fn may sleep until there is work, and reports whether it slept.
 func everySweep(ctx context.Context, fn func() (slept bool)) {
 	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()
@@ -52,14 +52,14 @@ func everySweep(ctx context.Context, fn func() (slept bool)) {
 			continue
 		}
 		select {
-		case <-ticker.C: // a tick from during the sleep would start the next round out of turn
+		case <-ticker.C: // discard a tick from during the sleep, which would start the next round too early
 		default:
 		}
 	}
 }
 
-// runSweeper removes expired keys, and requests that are older or more than are to be remembered.
-// The removals are commands like any other.
+// runSweeper removes expired keys, old history, and request IDs that exceed the limits on their age or number. The removals go
+// through the log like any other command.
 func (h *Host) runSweeper(ctx context.Context) {
 	var failures failureStreak
 	paces := make([]sweepPace, len(h.Shards))
@@ -101,28 +101,28 @@ func (h *Host) sleepWhileIdle(ctx context.Context) (slept bool) {
 	return true
 }
 
-// idleFor returns for how long no key or request of a shard will run out, unless something is written.
+// idleFor returns for how long no key or request ID of a shard will expire, provided that nothing is written.
 func (h *Host) idleFor(s *reads.Shard, r *reads.Replica) time.Duration {
 	now := h.ExpiryTime(r)
 	until := h.due[s.ID].IdleUntil(s.Space, r.Machine, now, h.log.Progress(r.Machine).Reached(), h.retention())
 	return time.Duration(max(until, now)-now) * time.Microsecond
 }
 
-// retention returns which requests the shards keep.
+// retention returns the limits for the request IDs that each shard keeps.
 func (h *Host) retention() kvfsm.Retention {
 	keep, shares := h.RequestLimits(), 1
-	if id := h.Store.Identity(); id.Splittable { // its one shard has the limits of those that it stands for
+	if id := h.Store.Identity(); id.Splittable { // its single shard gets the combined limits of the shards that it can be split into
 		shares = storage.DefaultShards
 	}
 	requests := int(min(int64(keep.PerShard)*int64(shares), base.NoRequestLimit))
 	return kvfsm.Retention{Requests: requests, Shares: shares, Retention: keep.Retention, Least: h.maxRequestAge}
 }
 
-// failureStreak tells a lasting failure of sweeps from one that passes.
+// failureStreak distinguishes a persistent failure of sweeps from a transient one.
 type failureStreak struct{ since, last time.Time }
 
-// note counts a failure, and reports whether it is time for a warning. Histories are looked at only once in historyInterval, so
-// sweeps without an error in between do not end a streak.
+// note records a failure, and reports whether a warning is due. Histories are checked only once per historyInterval, so
+// successful sweeps in between do not end a streak.
 func (f *failureStreak) note(now time.Time) (warn bool) {
 	if warn = now.Sub(f.since) >= sweepWarnInterval; now.Sub(f.last) > 2*historyInterval {
 		f.since, warn = now, false
@@ -144,7 +144,7 @@ func (h *Host) sweepAll(ctx context.Context, paces []sweepPace) (bool, error) {
 			continue
 		}
 		h.clock.Reach(r.Machine.Clock())
-		if more, _ := r.Machine.MaintainRequestFilter(); more { // after an error, lookups read the store and report it
+		if more, _ := r.Machine.MaintainRequestFilter(); more { // the error is ignored: lookups then read the store, and report it themselves
 			left.Store(true)
 		}
 		if ctx.Err() != nil || !h.log.Leads(s.ID) {
@@ -197,7 +197,7 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, pace
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
 	txn := &logentry.Txn{Parts: []logentry.Part{{Shard: s.ID, Command: logentry.Command{Sweep: sweep}}}}
-	moreRequests := r.Machine.ForgottenBy(&sweep) >= uint64(limit) // those that run out meanwhile wait for a page of their own
+	moreRequests := r.Machine.ForgottenBy(&sweep) >= uint64(limit) // requests that expire meanwhile wait for a later round
 	if err := h.log.Propose(ctx, txn); err != nil {
 		return false, err
 	}
@@ -208,8 +208,9 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, pace
 	return moreRequests || moreKeys, nil
 }
 
-// isHeldBack reports whether the first entry that a sweep was to remove is still there, long after its time. Locks that are past their
-// deadline do not count: their anchor may have no majority, and to wait for them would hold up the sweeps of all shards.
+// isHeldBack reports whether the first key that a sweep tried to remove still exists long after its expiry, which means that
+// locks protect it. Locks that are past their deadline do not count. Their anchor may have no quorum, and waiting for them
+// would hold up the sweeps of all shards.
 func (h *Host) isHeldBack(s *reads.Shard, r *reads.Replica, expired []storage.Expired) bool {
 	if h.raft == nil || len(expired) == 0 || expired[0].At+uint64(sweepPatience.Microseconds()) > h.ExpiryTime(r) {
 		return false
@@ -221,8 +222,9 @@ func (h *Host) isHeldBack(s *reads.Shard, r *reads.Replica, expired []storage.Ex
 	return err == nil && len(left) > 0 && left[0] == expired[0]
 }
 
-// insist repeats a sweep together with a check of its first key. That waits until the key is free, and has others give way: read locks
-// that overlap would keep the key for ever, and with a page of such keys all that expire later.
+// insist repeats a sweep with a check of its first key added. The check makes the command wait until that key is unlocked, and
+// makes other transactions give way (see "Precedence" in WAITING.md). Otherwise overlapping read locks could keep the key
+// forever, and a full page of such keys would block the removal of all keys that expire later.
 func (h *Host) insist(ctx context.Context, s *reads.Shard, sweep logentry.Sweep) (done bool) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()

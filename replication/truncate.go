@@ -11,22 +11,21 @@ import (
 
 const (
 	truncatePoll = 20 * time.Millisecond
-	// maxReplay is how many entries a new replica may replay from the start of the log. Sending it
-	// a snapshot costs less than more of them.
+	// maxReplay is how many entries a new replica may replay from the start of the log. For a longer log, a snapshot is cheaper.
 	maxReplay = 1000
-	// replayedLogs is the part of LogBytes, one in so many, that these entries may take.
+	// replayedLogs bounds the size of those entries to RaftConfig.LogBytes / replayedLogs.
 	replayedLogs = 256
 )
 
-// appendEmptyEntry adds an entry without effect to the log of a group. No full disk refuses it.
+// appendEmptyEntry adds a no-op entry to the log of a group. It is accepted even when disks are full.
 func (l *raftLog) appendEmptyEntry(ctx context.Context, id base.GroupID) error {
 	nothing := logentry.Command{Step: logentry.Step{Kind: logentry.StepDropRecords}}
 	return l.proposeTo(ctx, l.group(id), &logentry.Txn{Parts: []logentry.Part{{Command: nothing}}})
 }
 
-// truncateLog makes sure that a new replica gets a snapshot, if the log is long or the group has
-// data from before its log began: raft sends a snapshot where the log does not reach back to the
-// first entry. A replica takes only a snapshot of a later entry than it has, so there must be one.
+// truncateLog ensures that a new replica gets a snapshot, if the log is long or the group has data that predates its log. Raft
+// sends a snapshot only if the log no longer starts at the first entry. A replica accepts only a snapshot that is ahead of its
+// own state, so the group must have applied at least one entry.
 func (l *raftLog) truncateLog(ctx context.Context, g *groupLog) error {
 	adopted := false
 	if r := g.Replica.Load(); r != nil {

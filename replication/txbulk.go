@@ -7,7 +7,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// See "Bulk transactions" in TRANSACTIONS.md. The limits allow 100,000 jobs of a Redis job queue.
+// These are the limits of bulk transactions, see "Bulk transactions" in TRANSACTIONS.md. They allow a Redis script to remove a
+// queue of 100,000 jobs.
 const (
 	maxBulkReads       = 1_000_000 // keys and shard scans together
 	maxBulkWrites      = 1_500_000
@@ -24,7 +25,7 @@ type bulkAllowance struct {
 // AllowBulk implements base.TxInternals.
 func (tx *Tx) AllowBulk() { tx.bulk.allowed = true }
 
-// Prefetch implements base.TxInternals. It records no read and checks no permission, because the function sees nothing of it.
+// Prefetch implements base.TxInternals. It records no read and checks no permission, because it returns no data to the function.
 func (tx *Tx) Prefetch(primaries iter.Seq[string]) error {
 	if tx.view == nil || len(tx.view.Others) == 0 {
 		return nil
@@ -35,7 +36,7 @@ func (tx *Tx) Prefetch(primaries iter.Seq[string]) error {
 	return tx.view.Prefetch(tx.ctx, primaries)
 }
 
-// checkRoom returns an error if an Update cannot record more of a kind of read, of which it has so many.
+// checkRoom returns an error if an Update cannot record another read of some kind. have is how many of that kind it has recorded.
 func (tx *Tx) checkRoom(kind string, have, limit int) error {
 	if tx.bulk.allowed {
 		kind, have, limit = "reads", len(tx.reads)+len(tx.ranges), maxBulkReads
@@ -46,7 +47,7 @@ func (tx *Tx) checkRoom(kind string, have, limit int) error {
 	return nil
 }
 
-// admit returns an error unless the transaction may grow to so many writes and bytes by buffering w.
+// admit returns an error if buffering w would exceed the transaction's limits. writes and bytes are the totals including w.
 func (tx *Tx) admit(w *base.Write, writes, bytes int) error {
 	bulk := tx.bulk
 	if bulk.allowed && writes > len(tx.writes) && tx.continuesDeletion(w) {

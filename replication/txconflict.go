@@ -12,7 +12,8 @@ import (
 	"github.com/distributedcache/cache/replication/internal/reads"
 )
 
-// errKeptChanging is the error of a View or an Update that has used up its attempts with this run.
+// errKeptChanging returns the error of a View or an Update whose last allowed attempt, tx, has conflicted. lockable is false if
+// the runs were too slow to be protected by locks, which last for locksLast.
 func (tx *Tx) errKeptChanging(attempts int, lockable bool, locksLast time.Duration) error {
 	if tx.overflowed {
 		return inflight.NotApplied(fmt.Errorf("%w: a View with more than %d reads or %d shard scans needs Pinned, or another attempt", base.ErrTooLarge, maxTxReads, maxTxRanges))
@@ -26,8 +27,8 @@ func (tx *Tx) errKeptChanging(attempts int, lockable bool, locksLast time.Durati
 	return failure
 }
 
-// findConflict reads again what a run has read, since shards do not report which read has failed. It returns a key that has
-// changed, or the start of such a range, and a description. The key is zero if it finds no change.
+// findConflict repeats the reads of a run to find one that has changed, since shards do not report which read failed. It
+// returns the changed key, or the start of the changed range, and a description. The key is zero if it finds no change.
 func (tx *Tx) findConflict() (_ base.Key, what string) {
 	const unknown = "the values that were read"
 	v, err := tx.h.ViewRun(tx.ctx, reads.Run{ReadOnly: true})

@@ -36,7 +36,7 @@ func (tx *Tx) scanStored(r, rest base.Range, ro base.ReadOptions) iter.Seq2[base
 	return base.SeekPastTables(rest, ro.Reverse, scan)
 }
 
-// Unguarded calls fn with the permissions of the process. It is for checks whose reads the caller does not get to see.
+// Unguarded calls fn with permission checks disabled. It is for internal checks whose reads are not returned to the caller.
 func (tx *Tx) Unguarded(fn func() error) error {
 	guard := tx.guard
 	defer tx.Guard(guard)

@@ -44,11 +44,12 @@ func (tx *Tx) within(order []int32, r base.Range) (from, to int) {
 	return from, to
 }
 
-// cheapToSort is the number of writes up to which keeping them sorted costs less than writtenPrimaries.
+// cheapToSort is the number of writes up to which keeping them sorted costs less than maintaining writtenPrimaries.
 const cheapToSort = 1024
 
-// writtenPrimaries has the primaries of the first writes of a transaction. It spares sortedWrites, which moves all later writes for
-// each new one, when a large transaction scans one primary after another and then writes to it.
+// writtenPrimaries is the set of primaries in tx.writes[:writes]. It lets scans of other primaries skip sortedWrites, which
+// shifts all later writes for each new one. That matters when a large transaction scans one primary after another, and writes
+// to each after scanning it.
 type writtenPrimaries struct {
 	set    map[string]struct{}
 	writes int
@@ -138,14 +139,16 @@ func (d *drainedScan) wrote(w *base.Write) {
 	}
 }
 
-// keys returns the keys that the transaction has read or written, without the scanned keys. A write into a scanned range, such
-// as the next entry of a ledger, has another key in each run, so the scanned prefix stands for that key, or else its primary.
-// Reads of base.TableKeys are left out too: all writers of a table read its record, and would queue for it one at a time.
+// keys returns the keys by which the transaction queues: those that it has read or written, excluding scanned keys.
+//
+// A write into a scanned range, such as the next entry of a ledger, has a different key in each run. Such a key is replaced by
+// its scannedPrefix. Reads of base.TableKeys are left out, because all writers of a table read its record, and would otherwise
+// queue for it one at a time.
 func (tx *Tx) keys() []base.Key {
 	keys := slices.AppendSeq(make([]base.Key, 0, len(tx.reads)+len(tx.writes)), maps.Keys(tx.reads))
 	keys = slices.DeleteFunc(keys, base.TableKeys.Has)
 	order := tx.sortedWrites()
-	coveredTo := make([]int32, len(order)) // for a write in a range, where the writes of that range end
+	coveredTo := make([]int32, len(order)) // for each write in a scanned range, the position in order at which the range ends
 	for _, r := range tx.ranges {
 		from, to := tx.within(order, r.read.Range)
 		for at := from; at < to; {
@@ -166,9 +169,10 @@ func (tx *Tx) keys() []base.Key {
 	return keys
 }
 
-// scannedPrefix returns what stands for a key that was written into a range with this start.
+// scannedPrefix returns the key that represents a write into a scanned range: the start of the range if that is a prefix of the
+// written key, and otherwise the key's primary.
 func scannedPrefix(start, key base.Key) base.Key {
-	if start.Primary != key.Primary || !strings.HasPrefix(key.Secondary, start.Secondary) { // a start that may move with the time
+	if start.Primary != key.Primary || !strings.HasPrefix(key.Secondary, start.Secondary) { // such a start, like a timestamp, may differ in each run
 		return base.K(key.Primary, "")
 	}
 	return start

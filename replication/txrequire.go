@@ -8,9 +8,9 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// Require makes the Update fail with base.ErrVersionMismatch unless a key meets a condition at the commit, also if it writes
-// nothing. The request ID then stays unused. It replaces an earlier condition for the key. The key does not count as read, so
-// its writers cause no conflict, and no claim makes them wait.
+// Require makes the Update fail with base.ErrVersionMismatch unless a key meets a condition at the commit, even if the Update
+// writes nothing. Such a failure does not use up the request ID. The condition replaces an earlier one for the same key. The
+// key does not count as read, so its writers cause no conflict, and a claim does not make them wait.
 func (tx *Tx) Require(key base.Key, cond base.Cond) error {
 	if err := tx.usable(); err != nil {
 		return err
@@ -28,7 +28,7 @@ func (tx *Tx) Require(key base.Key, cond base.Cond) error {
 	return nil
 }
 
-// bufferRequired appends the checks of Require to the writes, if there are any.
+// bufferRequired appends the conditions of Require to the writes as checks, unless the transaction writes nothing.
 func (tx *Tx) bufferRequired() error {
 	if len(tx.writes) == 0 {
 		return nil
@@ -41,11 +41,12 @@ func (tx *Tx) bufferRequired() error {
 	return nil
 }
 
-// commitChecksRequired reports whether the commit can refuse a failed condition of Require without storing that for the request
-// ID. Otherwise checkRequired has to come first.
+// commitChecksRequired reports whether the commit can enforce the conditions of Require without storing a failure under the
+// request ID. If it cannot, checkRequired must be called before the commit.
 func (tx *Tx) commitChecksRequired() bool { return len(tx.writes) > 0 && tx.h.mayPipeline() }
 
-// readRequired adds the conditions of Require to the commit as reads. A shard checks reads first, and does not store a conflict.
+// readRequired adds the conditions of Require to the commit as reads. A shard validates reads before conditions, and does not
+// store a read conflict under the request ID.
 func (tx *Tx) readRequired(txn *logentry.Txn) {
 	if len(tx.required) == 0 || !tx.commitChecksRequired() {
 		return

@@ -10,11 +10,11 @@ import (
 // body, as RangeScan does.
 type WritesMark struct {
 	tx       *Tx
-	count    int                // of the writes
+	count    int                // len(tx.writes) when the mark was set
 	replaced map[int]base.Write // the writes that later ones have replaced, by their index
 }
 
-// MarkWrites marks the writes that the transaction has now. The caller must release the mark.
+// MarkWrites returns a mark for the transaction's current writes. The caller must release the mark.
 func (tx *Tx) MarkWrites() *WritesMark {
 	m := &WritesMark{tx: tx, count: len(tx.writes)}
 	tx.writesMarks = append(tx.writesMarks, m)
@@ -31,13 +31,13 @@ func (m *WritesMark) Rewind() {
 // Resume makes reads see all writes again.
 func (m *WritesMark) Resume() { m.tx.rewound = nil }
 
-// Release is Resume, and ends the mark.
+// Release calls Resume and discards the mark.
 func (m *WritesMark) Release() {
 	m.Resume()
 	m.tx.writesMarks = slices.DeleteFunc(m.tx.writesMarks, func(other *WritesMark) bool { return other == m })
 }
 
-// keepForMarks saves a write that is about to be replaced.
+// keepForMarks saves tx.writes[i], which is about to be replaced, in the marks that include it.
 func (tx *Tx) keepForMarks(i int) {
 	for _, m := range tx.writesMarks {
 		if _, kept := m.replaced[i]; kept || i >= m.count {
@@ -56,10 +56,10 @@ func (tx *Tx) ownWrite(key base.Key) (i int, found bool) {
 	return i, found && tx.isVisible(i)
 }
 
-// isVisible reports whether reads see the write with an index.
+// isVisible reports whether reads see tx.writes[i].
 func (tx *Tx) isVisible(i int) bool { return tx.rewound == nil || i < tx.rewound.count }
 
-// visibleWrite returns the write with an index, as reads see it.
+// visibleWrite returns tx.writes[i] as reads see it: while the transaction is rewound, the write that was there at the mark.
 func (tx *Tx) visibleWrite(i int) base.Write {
 	if tx.rewound != nil {
 		if w, replaced := tx.rewound.replaced[i]; replaced {

@@ -5,10 +5,11 @@ import (
 	"github.com/distributedcache/cache/replication/internal/inflight"
 )
 
-// A transaction buffers adds and other writes that depend on the stored value as they are, so that they conflict with no
-// other writer. It reads the value only if its function asks for the key afterwards, or writes it again.
+// Some writes, such as adds, depend on the stored value. To settle such a write is to read that value and turn the write into
+// a plain put. A transaction buffers these writes unsettled, so that they do not conflict with other writers. It settles one
+// only if the function later reads the key or writes it again.
 
-// settle returns the put that a buffered write comes to, and records that the stored value was read.
+// settle returns the put that is equivalent to a buffered write, and records the read of the stored value.
 func (tx *Tx) settle(w base.Write) (base.Write, error) {
 	it, err := tx.stored(w.Key)
 	if err != nil {
@@ -38,7 +39,7 @@ func (tx *Tx) settleOnto(first, next base.Write) (base.Write, error) {
 		if first.Kind != base.WriteAdd {
 			return next, nil
 		}
-		_, err := tx.settle(first) // a refusal of the add counts, although next replaces the sum
+		_, err := tx.settle(first) // a failure of the add still counts, although next overwrites the sum
 		return next, err
 	}
 	if first.Kind == base.WriteAdd && first.ExpiresAt == 0 && next.Kind == base.WriteAdd {

@@ -39,7 +39,7 @@ func (tx *Tx) FixExpiry(w *base.Write) {
 	w.TTL = 0
 }
 
-// Now returns the time by which a read on this node would judge what has expired.
+// Now returns the time against which a read on this node would evaluate expiry.
 func (tx *Tx) Now() base.Version { return max(base.VersionAt(tx.h.Now()), tx.h.log.NewestVersion()) }
 
 // Limits returns the limits of the transaction's writes.

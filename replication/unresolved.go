@@ -8,9 +8,9 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// resolveBatches finds out the outcome of the unresolved batches. Each sequence number is proposed
-// again without commands. The shard applies only one entry for each number: it answers with the
-// results of the batch, or, if this entry was first, the batch can never be applied any more.
+// resolveBatches determines the outcome of the unresolved batches. For each, it proposes an empty entry with the batch's
+// sequence number. The group applies only one entry per number. So it either returns the results of the original batch, or
+// applies the empty entry, after which the batch can never be applied.
 func (g *groupLog) resolveBatches() {
 	for u := g.nextUnresolved(); u != nil; u = g.nextUnresolved() {
 		b := proposalBatch{sequence: u.sequence, floor: u.floor, maybeLogged: true, empty: true}
@@ -32,8 +32,8 @@ func (g *groupLog) resolveBatches() {
 	}
 }
 
-// nextUnresolved returns the batch that the caller has to resolve; nil if there is none or another
-// goroutine is at it. Batches in flight that are late and abandoned are among them.
+// nextUnresolved returns the batch that the caller must resolve, or nil if there is none or another goroutine is resolving one.
+// It first moves the batches in flight that are late and abandoned to the unresolved ones.
 func (g *groupLog) nextUnresolved() *unresolvedBatch {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -45,10 +45,10 @@ func (g *groupLog) nextUnresolved() *unresolvedBatch {
 			return false
 		}
 		b.finished = true
-		g.mu.proposers-- // that of b ends as soon as it sees finished
+		g.mu.proposers-- // b's proposer exits as soon as it sees b.finished
 		g.mu.unresolved = append(g.mu.unresolved, &unresolvedBatch{b.txns(), b.sequence, b.floor, b.since})
 		for _, p := range b.writes {
-			g.log.admission.Answer(p, base.ErrIndeterminate) // frees its place; no caller is left
+			g.log.admission.Answer(p, base.ErrIndeterminate) // releases its admission; the caller has already given up
 		}
 		return true
 	})
@@ -56,17 +56,18 @@ func (g *groupLog) nextUnresolved() *unresolvedBatch {
 		return nil
 	}
 	g.mu.resolving = true
-	g.scheduleLateCheck() // without a majority the caller does not come back for the queue
+	g.scheduleLateCheck() // without a quorum, the resolving goroutine does not return to serve the queue
 	return g.mu.unresolved[0]
 }
 
-// lateAndAbandoned REQUIRES: groupLog.mu is held.
+// lateAndAbandoned reports whether the batch has been in flight for at least lateBatch, and all its callers have given up.
+// REQUIRES: groupLog.mu is held.
 func (b *proposalBatch) lateAndAbandoned() bool {
 	_, all := b.abandoned()
 	return all && !b.finished && time.Since(b.started) >= lateBatch
 }
 
-// resolveAbandoned starts a proposer if a batch is late and abandoned, though no write waits.
+// resolveAbandoned starts a proposer if a batch is late and abandoned, so that it is resolved even though no write is queued.
 func (g *groupLog) resolveAbandoned() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

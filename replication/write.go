@@ -14,22 +14,22 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// newDraft begins a transaction of a caller's writes.
+// newDraft returns a pooled draft, in which a caller's writes are assembled into a transaction.
 func (h *Host) newDraft(id base.RequestID) *inflight.Draft {
 	d := h.drafts.Get().(*inflight.Draft)
 	d.Begin(id)
 	return d
 }
 
-// recycle keeps the memory of a draft for the next one. REQUIRES: Propose has returned no error, or the log may still use it.
+// recycle returns a draft to the pool. REQUIRES: Propose has succeeded. After an error, the log may still use the draft.
 func (h *Host) recycle(d *inflight.Draft) {
 	if d.End() {
 		h.drafts.Put(d)
 	}
 }
 
-// propose has the log decide a transaction. If the outcome is unknown, the error has an id that
-// Outcome accepts.
+// propose submits a transaction to the log and waits for the decision. If the outcome is unknown, the error has a request ID
+// that Outcome accepts.
 func (h *Host) propose(ctx context.Context, txn *logentry.Txn) error {
 	if txn.IsNew() {
 		if err := h.raiseFormat(ctx, txn); err != nil {
@@ -47,7 +47,7 @@ func (h *Host) propose(ctx context.Context, txn *logentry.Txn) error {
 		}
 	}
 	err := h.log.Propose(ctx, txn)
-	if h.Near != nil && err == nil { // after an error the log may still use txn, and nobody has been told of it
+	if h.Near != nil && err == nil { // after an error, the log may still use txn, and no write was acknowledged
 		h.Own.Record(txn)
 		for i := range txn.Parts {
 			for j := range txn.Parts[i].Command.Writes {
@@ -58,13 +58,13 @@ func (h *Host) propose(ctx context.Context, txn *logentry.Txn) error {
 	return h.unknownOutcomes.Name(txn, err)
 }
 
-// Write applies one write and returns its new, or the removed, version.
+// Write applies one write. It returns the key's new version or, for a delete, the version that was removed.
 func (h *Host) Write(ctx context.Context, w *base.Write, id base.RequestID) (base.Version, error) {
 	_, version, err := h.Add(ctx, w, id)
 	return version, err
 }
 
-// Add is Write that also returns the sum of a WriteAdd; with ErrBounds that is the number as it is.
+// Add is like Write, but also returns the sum of a WriteAdd. With ErrBounds, sum is the unchanged stored number.
 func (h *Host) Add(ctx context.Context, w *base.Write, id base.RequestID) (sum int64, version base.Version, _ error) {
 	d := h.newDraft(id)
 	d.One(w, h.ShardOf(w.Key))
@@ -97,7 +97,7 @@ func (h *Host) MultiWrite(ctx context.Context, writes []base.Write, id base.Requ
 		if attempt == defaultAttempts || !retry {
 			return results, err
 		}
-		// An item that a write had found has expired, perhaps only by the clock of another shard so far.
+		// An item that a write depends on expired before the decision, though perhaps only by another shard's clock so far.
 		if err := inflight.Backoff(ctx, attempt); err != nil {
 			return nil, err
 		}
@@ -115,18 +115,18 @@ func (h *Host) proposeDraft(ctx context.Context, d *inflight.Draft, writes []bas
 	return results, err
 }
 
-// maxParallelWrites is how many writes of IndependentWrites wait in the log at a time: enough to
-// share fsyncs, few enough to leave room for other callers. It is at most half of MaxInFlight, or
-// they would be refused because of one another.
+// maxParallelWrites bounds the writes of one IndependentWrites call that wait in the log concurrently. It is enough to share
+// fsyncs, and leaves room for other callers. Host.parallel lowers it to half of MaxInFlight, so that the call does not overload
+// the node by itself.
 const maxParallelWrites = 64
 
-// IndependentWrites applies each write by itself; results[i].Err is its error. Without a deadline, the writes to a
-// group are given up once one of them has waited in vain: each would wait as long again.
+// IndependentWrites applies each write separately, and returns its error in results[i].Err. If ctx has no deadline and a write
+// times out, the remaining writes to the same group are not attempted, because each would wait for the same timeout.
 func (h *Host) IndependentWrites(ctx context.Context, writes []base.Write) []base.Result {
 	results := make([]base.Result, len(writes))
 	_, bounded := ctx.Deadline()
 	patience := min(time.Duration(h.cfg.CallTimeout), requestTimeout)
-	var stuck sync.Map // of groups; a node without peers has one log
+	var stuck sync.Map // groups in which a write has timed out; a standalone node counts as one group
 	var workers errgroup.Group
 	workers.SetLimit(h.parallel(maxParallelWrites))
 	for i := range writes {
@@ -150,8 +150,8 @@ func (h *Host) IndependentWrites(ctx context.Context, writes []base.Write) []bas
 	return results
 }
 
-// Barrier returns once everything that was proposed before it is decided and as durable as was
-// promised. It writes nothing, so its outcome is never unknown.
+// Barrier returns once everything that was proposed before it is decided with the configured durability. It writes nothing, so
+// its error is never ErrIndeterminate.
 func (h *Host) Barrier(ctx context.Context) error {
 	err := h.log.Propose(ctx, new(logentry.Txn))
 	switch {
@@ -163,5 +163,6 @@ func (h *Host) Barrier(ctx context.Context) error {
 	return fmt.Errorf("%w: %v", base.ErrUnavailable, err)
 }
 
-// parallel returns how many commands one call may have under way, so that they are not refused because of one another.
+// parallel returns how many commands one call may have in flight: at most most, and few enough that the call does not trigger
+// admission control by itself.
 func (h *Host) parallel(most int) int { return min(most, max(h.cfg.MaxInFlight/2, 1)) }
