@@ -1,5 +1,4 @@
-// Package logtest says what every log must do, whether it orders transactions
-// in one process or over many. Run is called by the tests of each.
+// Package logtest is the conformance test for logs. The tests of the standalone log and of the replicated log both call Run.
 package logtest
 
 import (
@@ -16,7 +15,7 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Log is what is tested.
+// Log is the interface of the log under test.
 type Log interface {
 	Propose(ctx context.Context, txn *logentry.Txn) error
 	WaitCurrent(ctx context.Context, shards []base.ShardID) error
@@ -33,7 +32,7 @@ type Fixture struct {
 	Reopen func() // closes everything and opens it again, in place
 }
 
-// Run runs the suite. open starts a fixture that its cleanup stops.
+// Run runs the suite. open starts a fixture, and must stop it in a cleanup function of the test.
 func Run(t *testing.T, open func(t *testing.T) *Fixture) {
 	for _, c := range []struct {
 		name string
@@ -133,8 +132,7 @@ func conditions(t *testing.T, f *Fixture) {
 	}
 }
 
-// increments has writers race with compare-and-set: the sum must be the number
-// of successes.
+// increments makes writers race with compare-and-set. The final count must equal the number of successful writes.
 func increments(t *testing.T, f *Fixture) {
 	const writers, each = 8, 50
 	var group sync.WaitGroup
@@ -172,7 +170,7 @@ func shardsCommitTogether(t *testing.T, f *Fixture) {
 	if res.Status != logentry.StatusApplied || left.Version != res.Version || right.Version != res.Version {
 		t.Fatalf("%+v: left %d, right %d", res, left.Version, right.Version)
 	}
-	res = f.propose(t, pair("b", 0)) // right exists
+	res = f.propose(t, pair("b", 0)) // fails, because the key "right" exists
 	if res.Status != logentry.StatusMismatch || len(res.Failed) != 1 || res.Failed[0] != 0 {
 		t.Errorf("%+v", res)
 	}
@@ -255,8 +253,8 @@ func barrier(t *testing.T, f *Fixture) {
 func endedContext(t *testing.T, f *Fixture) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	// The log may or may not have looked at it before the context is found
-	// ended; what it says about the outcome must be true.
+	// The log may or may not accept the transaction before it notices the canceled context. Either way, the outcome that it
+	// reports must be true.
 	err := f.Propose(ctx, one(0, put("k", "v")))
 	f.propose(t, &logentry.Txn{})
 	var e *base.Error
@@ -301,8 +299,7 @@ func reopen(t *testing.T, f *Fixture) {
 	}
 }
 
-// noVersionTwice gives out a version for a transaction that changes nothing:
-// it must be gone for ever all the same.
+// noVersionTwice checks that a version is never assigned again after a restart, even if its transaction changed nothing.
 func noVersionTwice(t *testing.T, f *Fixture) {
 	last := f.propose(t, one(0, put("k", "a"))).Version
 	for i := range 3 {
