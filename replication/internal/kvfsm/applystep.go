@@ -8,12 +8,11 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// applyStep runs a command that is part of a transaction over several shards.
+// applyStep applies a command that has a Step, such as one phase of a two-phase commit.
 //
-// The commit point is the StepDecide that the anchor accepts while all other shards are prepared. To
-// abort a transaction, that has to be made impossible first: its coordinator does so by never sending
-// it, other nodes by StepExpire, which moves the clock of the anchor past the deadline, so that a late
-// StepDecide is refused.
+// The commit point is the StepDecide that the anchor accepts while all other shards are prepared. Before a transaction can be
+// aborted, that decision must be made impossible. The coordinator does so by never sending it. Other nodes send StepExpire,
+// which moves the anchor's clock past the deadline, so that a late StepDecide is refused.
 func (m *Machine) applyStep(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
 	switch cmd.Step.Kind {
 	case logentry.StepPrepare, logentry.StepLockReads:
@@ -49,26 +48,26 @@ func (m *Machine) applyStep(b *storage.Batch, cmd *logentry.Command, res *logent
 	return nil
 }
 
-// late reports whether the deadline is over by the clock of the shard, which never goes back.
+// late reports whether the command's deadline has passed, by its timestamp or by the shard's clock, which never goes back.
 func (m *Machine) late(cmd *logentry.Command) bool {
 	return max(m.Clock(), cmd.Stamp) > cmd.Step.Deadline
 }
 
-// tick assigns a version without a write.
+// tick advances the clock and returns the new version, without writing anything.
 func (m *Machine) tick(stamp base.Version) base.Version {
 	version := m.Next(stamp)
 	m.clock.Store(uint64(version))
 	return version
 }
 
-// takes reports whether the shard can prepare or decide a transaction: no lock conflicts, and its checks
-// pass. Otherwise the result has the reason.
+// takes reports whether the shard can prepare or decide a transaction: no lock conflicts with it, and its checks pass. Otherwise
+// res has the reason.
 func (m *Machine) takes(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) (bool, error) {
 	if found, err := m.Recall(b, cmd.Request, cmd.Digest, res); err != nil || found {
 		return false, err
 	}
 	if m.late(cmd) || m.locks.byTxn[cmd.Step.Txn] != nil {
-		res.Status, res.Version = logentry.StatusExpired, max(m.Clock(), cmd.Stamp) // for a later deadline
+		res.Status, res.Version = logentry.StatusExpired, max(m.Clock(), cmd.Stamp) // lets the coordinator choose a later deadline
 		m.waitsAfterGivingWay(cmd)
 		return false, nil
 	}
@@ -76,7 +75,8 @@ func (m *Machine) takes(b *storage.Batch, cmd *logentry.Command, res *logentry.R
 		if cmd.Step.Kind != logentry.StepPrepare || !m.locks.byTxn[res.Owner.Txn].isClaim() {
 			return false, nil
 		}
-		// Claims may never pause. An Update that would wait in vain counts an attempt instead, towards a claim of its own.
+		// The key may be claimed without interruption. An Update whose reads have already changed would wait for nothing, so it
+		// gets a conflict instead. That counts as an attempt, and brings it closer to a claim of its own.
 		changed, err := m.checkReads(b, cmd, res)
 		if changed {
 			res.Owner, res.Version = logentry.Owner{}, 0
@@ -112,7 +112,7 @@ func (m *Machine) prepare(b *storage.Batch, cmd *logentry.Command, res *logentry
 		return err
 	}
 	buf := held.Append(make([]byte, 0, 256))
-	own, err := logentry.DecodeCommand(buf) // the caller's memory is not ours to keep
+	own, err := logentry.DecodeCommand(buf) // a deep copy, because cmd aliases the caller's memory
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (m *Machine) prepare(b *storage.Batch, cmd *logentry.Command, res *logentry
 	return nil
 }
 
-// locked sets the result of a command that conflicts with the locks of a transaction.
+// locked reports whether the locks of a transaction conflict with a command, and if so sets res. It also updates the waiters.
 func (m *Machine) locked(cmd *logentry.Command, res *logentry.Result) bool {
 	size := sizeOf(cmd, len(cmd.Writes))
 	by, blocked := m.locks.blocks(cmd)
@@ -160,8 +160,8 @@ func (m *Machine) decide(b *storage.Batch, cmd *logentry.Command, res *logentry.
 	return m.Remember(b, cmd.Request, cmd.Digest, cmd.Home, version, cmd.Outcome(res))
 }
 
-// refuse ends a transaction of which a condition did not hold, and remembers that: any
-// other attempt at the request ends so from then on.
+// refuse ends a transaction whose condition has failed. It remembers the failure under the request ID, so that every other
+// attempt at the request gets the same result.
 func (m *Machine) refuse(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
 	if found, err := m.recall(b, cmd.Request, cmd.Digest, cmd.Step.Txn, res); err != nil || found {
 		return err
@@ -215,8 +215,8 @@ func (m *Machine) endClaim(b *storage.Batch, claim base.RequestID) {
 	}
 }
 
-// resolve applies the prepared writes of a transaction. Its version is at least the one that the prepare
-// returned, so it is newer than those of the locked keys; other keys may have newer ones.
+// resolve commits the prepared writes of a transaction. The commit version is at least the version that the prepare returned,
+// so it is higher than the versions of the locked keys. Other keys may have higher versions.
 func (m *Machine) resolve(b *storage.Batch, t *txnLocks, commit *logentry.Command, res *logentry.Result) error {
 	at := commit.Step.At
 	if at < t.cmd.Step.At {
@@ -249,7 +249,7 @@ func (m *Machine) resolve(b *storage.Batch, t *txnLocks, commit *logentry.Comman
 			} else if t.cmd.Transient {
 				m.notePutKey(b, w.Key, at)
 			}
-		case base.WriteAdd: // any other add became a put when it was prepared
+		case base.WriteAdd: // a shared add; any other add became a put when it was prepared
 			if err := m.commitShared(b, w, commit); err != nil {
 				return err
 			}

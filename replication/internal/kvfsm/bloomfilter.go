@@ -13,7 +13,7 @@ const idsPerBlock = 16
 // cache line. One goroutine at a time may add, while any others look up.
 type bloomFilter struct {
 	blocks [][4]atomic.Uint64
-	ids    int // that were added
+	ids    int // number of IDs added
 }
 
 func newBloomFilter(capacity int) *bloomFilter {
@@ -28,7 +28,7 @@ func (b *bloomFilter) locate(hash uint64) (block *[4]atomic.Uint64, choices uint
 	return &b.blocks[(hash>>32)*uint64(len(b.blocks))>>32], (hash * mixer) >> 24
 }
 
-// bitsOfWord returns one bit in each half of a word, as the lowest ten bits of choices say.
+// bitsOfWord returns a mask with one bit set in each 32-bit half. The lowest ten bits of choices select the two bits.
 func bitsOfWord(choices uint64) uint64 { return 1<<(choices&31) | 1<<(32+choices>>5&31) }
 
 func (b *bloomFilter) add(id []byte) {
@@ -39,7 +39,7 @@ func (b *bloomFilter) add(id []byte) {
 	b.ids++
 }
 
-// mayContain takes the xxHash of an ID.
+// mayContain reports whether the ID with the given xxHash may have been added.
 func (b *bloomFilter) mayContain(hash uint64) bool {
 	block, choices := b.locate(hash)
 	for i := range block {

@@ -10,24 +10,23 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// recordSet has the ids of the transactions whose outcome an anchor remembers. The sweeper
-// looks for unfinished ones every half second; in the store it would step over the deleted
-// record of every finished transaction that the engine has not compacted yet. There is one
-// id for each record of the store, and the records are removed as soon as all shards of a
-// transaction have applied it.
+// recordSet is an in-memory index of the commit records that a shard stores as an anchor. The resolver looks for unfinished
+// transactions every half second. A search of the store would have to step over the tombstone of every finished transaction
+// that the engine has not compacted yet. The set has one ID for each stored record. A record is removed as soon as all shards
+// of its transaction have committed.
 type recordSet struct {
 	mu  sync.Mutex                       // protects ids
-	ids map[base.RequestID]*CommitRecord // nil unless the transaction has shared adds
+	ids map[base.RequestID]*CommitRecord // the value is nil unless the transaction has shared adds
 
 	// The fields below belong to the goroutine that applies commands.
 
-	sums map[base.Key]sharedSum // the newest of each key among the records
-	// floor is the highest version of a dropped record with shared adds. Sums up to it count as unknown, also if their record is
-	// still there: a replica that loads its records could not tell whether a newer one was dropped.
+	sums map[base.Key]sharedSum // the newest sum of each key among the records
+	// floor is the highest version of a dropped record with shared adds. Sums up to that version count as unknown even if their
+	// record still exists, because a replica that reloads its records could not tell whether a newer one was dropped.
 	floor base.Version
 }
 
-// sharedSum is the value that a shared add has left in a key of another shard.
+// sharedSum is the result of a shared add to a key on another shard, with the version of its transaction.
 type sharedSum struct {
 	number int64
 	at     base.Version
@@ -93,8 +92,9 @@ func (s *recordSet) remove(txns []base.RequestID) {
 	}
 }
 
-// valueOf returns the current value of the key of a shared add: the sum of an earlier add, with its version, if that is newer than what
-// the prepare has found. The value is not known if such an add may be among the dropped records.
+// valueOf returns the current value of the key of a shared add. If an earlier add has produced a sum that is newer than the
+// value which the prepare found, valueOf returns that sum and its version. known is false if such a sum may have been in a
+// dropped record.
 func (s *recordSet) valueOf(add logentry.SharedAdd) (number int64, from base.Version, known bool) {
 	newest := s.sums[add.Key]
 	if newest.at > max(s.floor, add.Version) {
@@ -114,7 +114,7 @@ func (m *Machine) dropRecords(b *storage.Batch, cmd *logentry.Command) {
 	}
 }
 
-// some returns at most limit of the ids, any of them.
+// some returns up to limit arbitrary IDs from the set.
 func (s *recordSet) some(limit int) (ids []base.RequestID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,24 +132,22 @@ func (m *Machine) HasUnfinished() bool {
 	return m.locks.count.Load() > 0 || len(m.records.some(1)) > 0
 }
 
-// CommitRecords returns at most limit of the transactions whose outcome the shard, as their
-// anchor, remembers.
+// CommitRecords returns up to limit of the commit records that the shard stores as an anchor.
 func (m *Machine) CommitRecords(limit int) (all []*CommitRecord, err error) {
 	for _, txn := range m.records.some(limit) {
 		d, err := LoadCommitRecord(m.store.Space(m.shard), txn)
 		if err != nil {
 			return nil, err
 		}
-		if d != nil { // not applied yet, or finished meanwhile
+		if d != nil { // nil if its batch is not applied yet, or if it was dropped meanwhile
 			all = append(all, d)
 		}
 	}
 	return all, nil
 }
 
-// CommitRecords returns at most limit of the transactions that the store of an anchor has
-// records of, ordered by id; limit 0 means all. It steps over deleted records, so a running
-// shard is asked by the method.
+// CommitRecords reads up to limit commit records from an anchor's storage, ordered by ID. A limit of 0 means all. It has to
+// step over tombstones, so use Machine.CommitRecords for a running shard.
 func CommitRecords(space storage.Space, limit int) (all []*CommitRecord, err error) {
 	for kv, err := range space.Values(storage.KindTxn, []byte{outcomePrefix}, limit) {
 		if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// snapReader reads what a snapshot has of a shard.
+// snapReader reads the entries of one shard from a storage snapshot.
 type snapReader struct {
 	sn    *storage.Snapshot
 	shard base.ShardID
@@ -53,8 +53,7 @@ func OwnerIn(sn *storage.Snapshot, shard base.ShardID) (base.GroupID, error) {
 	return OwnerOf(snapReader{sn, shard}, shard)
 }
 
-// GroupsIn returns the groups that a snapshot of a store with so many shards has something of, with the
-// shards that belong to them.
+// GroupsIn returns the groups that have metadata or shards in a snapshot, each with its shards. shards is the store's shard count.
 func GroupsIn(sn *storage.Snapshot, shards int) (map[base.GroupID][]base.ShardID, error) {
 	groups := map[base.GroupID][]base.ShardID{}
 	all := records{location{storage.NodeShard, "g"}, snapReader{sn, storage.NodeShard}}
@@ -74,10 +73,10 @@ func GroupsIn(sn *storage.Snapshot, shards int) (map[base.GroupID][]base.ShardID
 	return groups, nil
 }
 
-// Detach makes shards that were in a cluster, as a consistent cut has them all, those of
-// a node by itself. What is prepared is applied if its anchor has decided so, and else
-// given up, as no caller was told of it. Nothing is left of the logs. A shard that was never in a
-// log has none of that. It returns the newest version that any has given out.
+// Detach converts the shards of a consistent cluster snapshot into the shards of a standalone node. A prepared transaction is
+// committed if its anchor has a commit record. Otherwise it is aborted, which is safe because no caller has seen it succeed.
+// All state that refers to the Raft logs is removed. A shard that was never replicated has no such state. Detach returns the
+// highest version that any shard has assigned.
 func Detach(store *storage.Store) (newest base.Version, err error) {
 	if newest, err = ForgetGroups(store); err != nil {
 		return 0, err
@@ -101,7 +100,7 @@ func Detach(store *storage.Store) (newest base.Version, err error) {
 		m.requests.markRestored(b, m.shard)
 		newest = max(newest, m.Clock())
 	}
-	for _, m := range machines { // no sooner: all decisions have been asked for now
+	for _, m := range machines { // a second pass, because it deletes the commit records that the first pass looks up
 		if err := m.detach(store); err != nil {
 			return 0, err
 		}
@@ -109,8 +108,8 @@ func Detach(store *storage.Store) (newest base.Version, err error) {
 	return newest, Save(b)
 }
 
-// ForgetGroups deletes what a store has of groups, but for those that have always had one shard. Then each
-// shard has a group by itself. It returns the newest version that any of them has given out.
+// ForgetGroups deletes the metadata of all groups, except for groups that have always had one shard. Afterwards, each shard is
+// in a group of its own. It returns the highest version that any of the deleted groups has assigned.
 func ForgetGroups(store *storage.Store) (newest base.Version, _ error) {
 	b := store.NewBatch()
 	defer b.Release()
@@ -141,8 +140,8 @@ func ForgetGroups(store *storage.Store) (newest base.Version, _ error) {
 	return newest, Save(b)
 }
 
-// Adopt makes the shards of a node by itself the first replicas of groups, and records that they
-// have data that no log has. Their clocks start at no less than floor.
+// Adopt turns the shards of a standalone node into the first replicas of Raft groups, and records that they hold data which is
+// in no log. Their clocks start at floor or later.
 func Adopt(store *storage.Store, floor base.Version) error {
 	b := store.NewBatch()
 	defer b.Release()
@@ -160,7 +159,7 @@ func Adopt(store *storage.Store, floor base.Version) error {
 	return store.Sync()
 }
 
-// end ends what is prepared on the shard.
+// end commits or aborts each transaction that is prepared on the shard, according to the commit records of its anchor.
 func (m *Machine) end(store *storage.Store) error {
 	b := store.NewBatch()
 	defer b.Release()
@@ -182,8 +181,7 @@ func (m *Machine) end(store *storage.Store) error {
 	return Save(b)
 }
 
-// detach takes away what the shard has for its log: the index, what it remembers of
-// entries, and of decisions.
+// detach removes the shard's replication state: its log index, the remembered results of log entries, and its commit records.
 func (m *Machine) detach(store *storage.Store) error {
 	b := store.NewBatch()
 	defer b.Release()

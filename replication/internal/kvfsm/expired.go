@@ -9,27 +9,27 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Retention says what a shard is not to remove yet.
+// Retention limits what a sweep may remove from a shard.
 type Retention struct {
-	// Shares, if above 1, is for how many shards this one stands. It multiplies the limit for generated IDs.
+	// Shares, if above 1, is the number of shards into which this one can be split. It multiplies the limit for generated IDs.
 	Shares    int
-	Requests  int           // as many
-	Retention time.Duration // and those that are younger
-	Least     time.Duration // however many there are; by the clock of this process
-	Limit     int           // of what one command removes, so that other commands do not wait long
+	Requests  int           // keep at most this many request IDs
+	Retention time.Duration // keep request IDs for at most this long
+	Least     time.Duration // minimum age before any ID is removed, by this process's monotonic clock
+	Limit     int           // entries that one command may remove, so that other commands do not wait long
 }
 
-// ExpiredFinder finds what has run out on a shard. It is used by one goroutine.
+// ExpiredFinder finds the expired keys and request IDs of a shard. It is used by one goroutine.
 type ExpiredFinder struct {
 	requests [logentry.RequestClasses]requestFinder
 	expiry   expiryCursor
 	idle     idleShard
 }
 
-// maxExpiredSearch is how many entries one search looks at, as long as none of them can be read.
+// maxExpiredSearch bounds the entries that one search examines while it finds only unreadable records.
 const maxExpiredSearch = 1 << 14
 
-// Find returns what a command may remove now. expired are the entries of the keys among it. resolved is a version
+// Find returns a sweep of what may be removed now, and the expiry index entries of the keys in that sweep. resolved is a version
 // up to which all writes were applied before the call.
 func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolved base.Version, keep Retention) (sweep logentry.Sweep, expired []storage.Expired, err error) {
 	site := m.Site()
@@ -51,7 +51,8 @@ func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolv
 	return sweep, expired, err
 }
 
-// readable returns expired entries whose records can be read. Others stay, or they would fail the command for all.
+// readable returns up to most expired entries whose records can be read. It skips unreadable records, because one of them would
+// fail the whole sweep command.
 func (d *ExpiredFinder) readable(space storage.Space, now uint64, most int) (expired []storage.Expired, err error) {
 	for limit := most; ; limit *= 4 {
 		from, first := d.expiry.from(now)
@@ -78,17 +79,16 @@ func (d *ExpiredFinder) readable(space storage.Space, now uint64, most int) (exp
 	}
 }
 
-// expiryCursor is where the next search for expired keys starts: everything that expired
-// before has been removed. Without it each search would step over the deleted entries of
-// all earlier ones, until the engine compacts them.
+// expiryCursor is where the next search for expired keys starts. Everything that expired earlier has been removed. Without the
+// cursor, each search would step over the tombstones that all earlier sweeps have left, until the engine compacts them.
 type expiryCursor struct {
 	at   uint64    // microseconds since the Unix epoch, as in the expiry index
-	key  base.Key  // among the entries of that time, of which there may be millions; zero = the first
+	key  base.Key  // position among the entries of that time, which may be millions; zero = the first
 	full time.Time // when a search last started at the beginning
 }
 
-// fullExpirySearch is how often a search starts at the beginning all the same: a leader
-// whose clock is behind may write an entry that expires before the cursor.
+// fullExpirySearch is how often a search ignores the cursor and starts at the beginning. A leader with a slow clock may write an
+// entry that expires before the cursor.
 const fullExpirySearch = 5 * time.Minute
 
 // startsOver reports whether the next search starts at the beginning.
@@ -105,18 +105,19 @@ func (c *expiryCursor) from(now uint64) (uint64, base.Key) {
 
 func (c *expiryCursor) moveTo(at uint64) { c.at, c.key = at, base.Key{} }
 
-// seen moves the cursor to the first entry that was found, which a transaction may keep from
-// being removed, or to the end of the search if it found none.
+// seen moves the cursor to the first entry that a search found, since a transaction's lock may prevent its removal. If the
+// search found nothing, the cursor moves to now.
 func (c *expiryCursor) seen(found []storage.Expired, now uint64) {
 	if c.moveTo(now); len(found) > 0 {
 		c.at, c.key = found[0].At, found[0].Key
 	}
 }
 
-// lateWrites is how long the cursor waits for writes that are on their way. On an idle shard it would stay behind for good otherwise.
+// lateWrites bounds how long the cursor waits for writes in flight. Without the bound, it would never advance on an idle shard.
 const lateWrites = 30 * time.Second
 
-// awaitWrites keeps the cursor where a write that is still to be applied may expire: a TTL counts from the version.
+// awaitWrites holds the cursor back to the earliest time at which a write that is not yet applied could expire. A TTL counts from
+// the write's version, which can be as low as resolved.
 func (c *expiryCursor) awaitWrites(resolved base.Version, now uint64) {
 	if at := max(uint64(resolved), now-min(now, uint64(lateWrites.Microseconds()))); at < c.at {
 		c.moveTo(at)

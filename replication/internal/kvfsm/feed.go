@@ -64,8 +64,8 @@ func (f *FeedRecord) Change(version base.Version) storage.Change {
 	}
 }
 
-// DecodeFeedRecord is the inverse of Change for a store with so many shards. Policy aliases the value of c. The error wraps
-// base.ErrCorrupt.
+// DecodeFeedRecord is the inverse of Change, for a store with the given number of shards. Policy aliases the value of c. The
+// error wraps base.ErrCorrupt.
 func DecodeFeedRecord(c *storage.Change, shards int) (f FeedRecord, err error) {
 	key := wire.NewReader([]byte(c.Key.Secondary))
 	value := wire.NewReader(c.Record.Value)
@@ -92,8 +92,8 @@ func DecodeFeedRecord(c *storage.Change, shards int) (f FeedRecord, err error) {
 
 func (w WatchedRange) isFeed() bool { return w.Range == base.Feed() && !w.KeysOnly }
 
-// serves reports whether the history of w has all that a watch of r needs. The feed lacks the keys of range deletions, and
-// other ranges lack its records.
+// serves reports whether the history recorded for w has everything that a watch of r needs. The feed and ordinary ranges cannot
+// serve each other: the feed lacks the per-key events of range deletions, and ordinary ranges lack the feed records.
 func (w WatchedRange) serves(r base.Range) bool {
 	return !w.KeysOnly && w.isFeed() == (r == base.Feed()) && w.Range.Covers(r)
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// location is where a group has its own records: its position in the log, its origins and its state. A
-// group that has always had one shard keeps them in the meta space of that shard. All others have
-// them among the entries of the node, so that the shards can go to other groups without them.
+// location is where a group stores its metadata records: its log position, its origins and its state. A group that has always
+// had one shard keeps them in that shard's meta space. All other groups keep them in the node's space (storage.NodeShard), so
+// that their shards can move to other groups without the metadata.
 type location struct {
 	shard  base.ShardID
 	prefix string
 }
 
-// locationOf returns the location of a group among the entries of the node.
+// locationOf returns the location of a group's metadata in the node's space.
 func locationOf(id base.GroupID) location {
 	return location{storage.NodeShard, string(binary.BigEndian.AppendUint16([]byte{'g'}, uint16(id)))}
 }
@@ -34,7 +34,7 @@ type source interface {
 	Values(kind storage.Kind, from []byte, limit int) iter.Seq2[storage.KV, error]
 }
 
-// records are those of a group.
+// records reads the metadata records of one group.
 type records struct {
 	location
 	from source
@@ -44,7 +44,7 @@ func (r records) value(key []byte) ([]byte, bool, error) {
 	return r.from.Value(storage.KindMeta, r.key(key))
 }
 
-// all yields the records whose keys begin with a prefix, with their keys without the prefix of the location.
+// all yields the records whose keys begin with prefix. The yielded keys omit the prefix of the location.
 func (r records) all(prefix []byte) iter.Seq2[storage.KV, error] {
 	return func(yield func(storage.KV, error) bool) {
 		first := r.key(prefix)
@@ -79,14 +79,14 @@ func findRecords(id base.GroupID, at func(base.ShardID) source) (records, groupS
 	return r, groupState{}, nil
 }
 
-// groupPhase is what a group may do.
+// groupPhase is the stage that a group has reached in its life cycle.
 type groupPhase byte
 
 // The phases of a group. Their numbers are part of the format.
 const (
-	empty   groupPhase = iota // it has no shards yet
-	serving                   // it orders the commands of its shards
-	sealed                    // it applies no more commands to them
+	empty   groupPhase = iota // the group has no shards yet
+	serving                   // the group orders the commands of its shards
+	sealed                    // the group applies no further commands to its shards
 )
 
 const groupStateVersion = 1
@@ -95,7 +95,7 @@ const groupStateVersion = 1
 // at once, with StepSeal.
 type groupState struct {
 	phase      groupPhase
-	regrouping uint64 // the newest that has sealed the group or was given up
+	regrouping uint64 // number of the newest regrouping that sealed the group or was canceled
 	shards     []base.ShardID
 }
 
@@ -144,9 +144,8 @@ func OwnerOf(space source, shard base.ShardID) (base.GroupID, error) {
 
 const headVersion = 1
 
-// head is the position of a group in its log. Each entry saves it, together with its results
-// or as a record of its own, so that the records do not depend on which entries were
-// applied in one batch.
+// head is the position of a group in its log. Every entry saves the head, either together with its results or as a separate
+// record. The stored records therefore do not depend on which entries a replica applied in one batch.
 type head struct {
 	index   uint64
 	applied uint64
@@ -166,7 +165,7 @@ func readHead(r *wire.Reader) head {
 	return head{index: r.Uint64(), applied: r.Uint64(), clock: base.Version(r.Uint64())}
 }
 
-// head reads the position that was saved as a record of its own.
+// head reads the position that was saved as a separate record. A remembered entry may have a newer one, see origins.load.
 func (r records) head() (h head, err error) {
 	buf, found, err := r.value(headKey())
 	if err != nil || !found {
@@ -195,7 +194,7 @@ func (g *GroupMachine) Adopted() (bool, error) {
 	return found || g.location.prefix != "", err
 }
 
-// GroupsWithRecords returns the groups that have records among the entries of the node, with or without shards.
+// GroupsWithRecords returns the groups that have metadata in the node's space, whether or not they have shards.
 func GroupsWithRecords(store *storage.Store) (ids []base.GroupID, _ error) {
 	for kv, err := range (records{location{storage.NodeShard, "g"}, store.Space(storage.NodeShard)}).all(nil) {
 		if err != nil {

@@ -16,11 +16,12 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Every shard stores the guards of all indexed tables, each in a meta entry:
+// A guard makes a shard refuse writes to the rows of an indexed table that would bypass its indexes. Every shard stores the
+// guards of all indexed tables, each in a meta entry:
 //
 //	"table/" | Tuple(primary prefix, secondary prefix) -> version u8 | guard, see logentry.AppendGuard
 //
-// The state machine checks them, because only it knows the order of a write and a change of the guards.
+// The state machine enforces the guards, because only it knows whether a write comes before or after a change of the guards.
 const (
 	guardKeyPrefix = "table/"
 	guardVersion   = 1
@@ -47,11 +48,11 @@ func decodeGuard(buf []byte) (base.TableGuard, error) {
 // guardSet is the guards of a shard. It is immutable, and nil if there are none.
 type guardSet struct {
 	guards []base.TableGuard // sorted by their prefixes
-	// outer has, for each guard, the index of the nearest earlier one whose primary prefix begins its own, or -1. Tables can
-	// share a primary prefix, or nest, if their secondary prefixes differ.
+	// outer has, for each guard, the index of the nearest earlier guard whose primary prefix is a prefix of its own, or -1.
+	// Tables can have equal or nested primary prefixes if their secondary prefixes differ.
 	outer []int
-	// prefixes are the primary prefixes of the guards. They point into text, which all shards with the same guards share, so
-	// that the search of each write finds them in the processor's cache.
+	// prefixes are the primary prefixes of the guards. They point into text, which is shared by all shards with the same guards.
+	// The search that every write performs then finds them in the CPU cache.
 	prefixes []string
 	text     unique.Handle[string]
 }
@@ -60,7 +61,7 @@ func compareGuards(a, b base.TableGuard) int {
 	return cmp.Or(strings.Compare(a.PrimaryPrefix, b.PrimaryPrefix), strings.Compare(a.SecondaryPrefix, b.SecondaryPrefix))
 }
 
-// newGuardSet keeps guards, which must be sorted.
+// newGuardSet returns a set that takes ownership of guards, which must be sorted.
 func newGuardSet(guards []base.TableGuard) *guardSet {
 	if len(guards) == 0 {
 		return nil
@@ -115,7 +116,7 @@ func (s *guardSet) list() []base.TableGuard {
 	return s.guards
 }
 
-// lastUpTo returns the index of the last guard whose primary prefix is not after a primary, or -1.
+// lastUpTo returns the index of the last guard whose primary prefix sorts at or before primary, or -1.
 func (s *guardSet) lastUpTo(primary string) int {
 	if s == nil {
 		return -1
@@ -153,7 +154,7 @@ func (s *guardSet) overlapping(r base.Range) (found []base.TableGuard) {
 	return found
 }
 
-// with returns the set after some changes.
+// with returns a copy of the set with the changes applied. A change without a table name removes a guard.
 func (s *guardSet) with(changes []base.TableGuard) *guardSet {
 	guards := slices.Clone(s.list())
 	for _, change := range changes {
@@ -188,7 +189,7 @@ func (s *guardSet) save(b *storage.Batch, shard base.ShardID, section *logentry.
 	return s.with(section.Changes)
 }
 
-// ReplaceGuards gives all shards of a store that is not running the same guards.
+// ReplaceGuards replaces the guards of all shards, in a store that no state machine is using.
 func ReplaceGuards(store *storage.Store, guards []base.TableGuard) error {
 	b := store.NewBatch()
 	defer b.Release()
@@ -227,7 +228,7 @@ func (m *Machine) refusedByGuard(cmd *logentry.Command, res *logentry.Result) bo
 	if cmd.Guards != nil && len(cmd.Writes) > 0 {
 		guards = guards.with(cmd.Guards.Changes)
 	}
-	if guards == nil || cmd.Site != nil { // a standby replays rows together with their entries
+	if guards == nil || cmd.Site != nil { // a standby replays rows together with their index entries
 		return false
 	}
 	for i := range cmd.Writes {
@@ -248,14 +249,14 @@ func (m *Machine) applyGuards(b *storage.Batch, cmd *logentry.Command) {
 	if cmd.Guards == nil {
 		return
 	}
-	if repeatedOpen := cmd.Guards.Replace && !m.Site().Fenced; repeatedOpen { // tables may have changed since the first one
+	if repeatedOpen := cmd.Guards.Replace && !m.Site().Fenced; repeatedOpen { // a retried promotion; tables may have changed since the first one
 		return
 	}
 	m.guards.Store(m.guards.Load().save(b, m.shard, cmd.Guards))
 }
 
-// guardLock returns the prepared transaction that keeps a change of guards waiting, or nil. Such changes lock their shards against
-// one another, so that they apply in the order of their commits.
+// guardLock returns the prepared transaction that blocks a change of guards, or nil. Only one such change can be prepared on a
+// shard at a time, so that the changes apply in the order of their commits.
 func (l *lockTable) guardLock(cmd *logentry.Command) *txnLocks {
 	if cmd.Guards == nil {
 		return nil
@@ -268,8 +269,8 @@ func (l *lockTable) guardLock(cmd *logentry.Command) *txnLocks {
 	return nil
 }
 
-// removedRows counts the rows that have left their index entries behind. It is a hint for the cleanup, and no part of the
-// replicated state.
+// removedRows counts the rows that were removed without their index entries. It is a hint for the index cleanup, and is not part
+// of the replicated state.
 type removedRows struct {
 	mu      sync.Mutex // protects byTable
 	byTable map[base.TableRows]base.RemovedRows
@@ -296,7 +297,7 @@ func (m *Machine) TakeRemovedRows() map[base.TableRows]base.RemovedRows {
 	return taken
 }
 
-// noteDeletion counts a delete that has removed a key, if that was a guarded row whose entries stay.
+// noteDeletion counts a delete in removedRows if it has removed a guarded row without its index entries.
 func (m *Machine) noteDeletion(w *base.Write) {
 	if w.Indexed {
 		return

@@ -11,8 +11,8 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// history notes the changes of a shard in watched ranges. The ranges are among the meta entries of the shard, and
-// change only by commands, so that all replicas have the same history.
+// history records the changes of a shard that fall into watched ranges. The ranges are stored in the shard's meta space and are
+// changed only by commands, so all replicas have the same history.
 type history struct {
 	watched atomic.Pointer[[]WatchedRange] // nil if there are none; a list is never changed
 	newest  atomic.Uint64                  // version of the newest change, or a later one
@@ -20,7 +20,8 @@ type history struct {
 	puts    atomic.Pointer[putFilter]      // nil until a range has KeysOnly
 }
 
-// WatchedRange is a range whose changes are noted. All with versions above Since are there.
+// WatchedRange is a range whose changes are recorded. The history has all its changes with versions above Since. The range
+// expires at Until, unless a watch renews it.
 type WatchedRange struct {
 	Range        base.Range
 	Since, Until base.Version // by the clock of the shard
@@ -28,9 +29,9 @@ type WatchedRange struct {
 	Previous     bool         // see previous.go; never with KeysOnly
 }
 
-// maxWatchedRanges bounds what each write is compared with. One more, for the whole shard, takes the place of others,
-// and another is the feed. There can be as many again with KeysOnly, and with Previous.
-// Behind narrowRanges a range is widened, see widened.
+// maxWatchedRanges bounds the ranges with which each write is compared. Two more can exist: a range that covers the whole shard,
+// which absorbs all further watches, and the feed. The limit applies separately to each rangeClass. Once a class has
+// narrowRanges ranges, new ones are widened, see widened.
 const (
 	maxWatchedRanges = 64
 	narrowRanges     = 16
@@ -38,8 +39,8 @@ const (
 
 func watchedKey() []byte { return []byte("watched") }
 
-// rangeClass says what is recorded in a range. The numbers are part of the format. A list has the version that follows its
-// highest class.
+// rangeClass says what is recorded for a range. The numbers are part of the format. The format version of a stored list is
+// watchedVersion plus the highest class in the list.
 type rangeClass byte
 
 const (
@@ -77,7 +78,7 @@ func (h *history) list() []WatchedRange {
 	return nil
 }
 
-// split returns copies of the ranges of a class, and of the others.
+// split returns copies of the ranges that have the given class, and of all other ranges.
 func (h *history) split(class rangeClass) (same, others []WatchedRange) {
 	for _, w := range h.list() {
 		if w.class() == class {
@@ -89,7 +90,7 @@ func (h *history) split(class rangeClass) (same, others []WatchedRange) {
 	return same, others
 }
 
-// set replaces the list in memory. Readers see it before the batch that has it, see Machine.KeptSince.
+// set replaces the list in memory. Readers see the new list before its batch is applied, see Machine.KeptSince.
 func (h *history) set(list []WatchedRange) {
 	if len(list) == 0 {
 		h.watched.Store(nil)
@@ -100,7 +101,8 @@ func (h *history) set(list []WatchedRange) {
 
 // load reads the list of a shard.
 func (h *history) load(from source, clock base.Version) error {
-	// The newest version is not known; too high only makes a watch look. The sweeper has to see the list first.
+	// The version of the newest change is unknown, so use the clock. A value that is too high only costs a watch a needless
+	// read. The store is deferred because the sweeper must see the list first.
 	defer h.newest.Store(uint64(clock))
 	h.dropped.Store(uint64(clock))
 	var list []WatchedRange
@@ -169,8 +171,9 @@ func (h *history) add(b *storage.Batch, shard base.ShardID, c *storage.Change) {
 	h.newest.Store(max(h.newest.Load(), uint64(c.Version)))
 }
 
-// keep has the changes of a range be noted until a time. A range inside a wider one gets an entry of its own, with the same
-// history: else a lasting watch of one key would keep all changes noted that a single look at everything has asked for.
+// keep makes the shard record the changes in a range until a given time. A range inside a wider one gets its own entry, which
+// inherits the wider range's history. Otherwise a long-lived watch of one key would keep renewing the wide range that a brief
+// watch of all keys had created.
 func (m *Machine) keep(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) {
 	res.Version = m.tick(cmd.Stamp)
 	next := WatchedRange{Range: cmd.Range, Since: res.Version, Until: cmd.Step.At, Previous: cmd.Step.Kind == logentry.StepKeepPrevious}
@@ -190,7 +193,7 @@ func (m *Machine) keep(b *storage.Batch, cmd *logentry.Command, res *logentry.Re
 	m.saveWatched(b, append(list, others...))
 }
 
-// narrowestCover returns an entry that covers r, and covers no other such entry; nil if there is none.
+// narrowestCover returns an entry that covers r and contains no narrower entry that also does. It returns nil if none covers r.
 func narrowestCover(list []WatchedRange, r base.Range) (cover *WatchedRange) {
 	for i, w := range list {
 		if w.serves(r) && (cover == nil || cover.Range.Covers(w.Range)) {
@@ -200,8 +203,8 @@ func narrowestCover(list []WatchedRange, r base.Range) (cover *WatchedRange) {
 	return cover
 }
 
-// widened returns a range that covers r, and what will be watched next: where thousands watch a key each, the keys often have
-// the primary in common, or how it begins.
+// widened returns a range that covers r, and probably also the ranges that will be watched next. When thousands of clients watch
+// one key each, the keys often share their primary or a prefix of it.
 func widened(list []WatchedRange, r base.Range) base.Range {
 	if len(list) >= maxWatchedRanges {
 		return base.All()
@@ -233,7 +236,7 @@ func sharedPrefix(a, b string) (n int) {
 	return n
 }
 
-// trim removes the history up to a version, and the ranges that nobody has watched lately.
+// trim removes the history up to the version to, and the ranges that have expired because no watch renewed them.
 func (m *Machine) trim(b *storage.Batch, to, now base.Version) {
 	b.TrimChanges(m.shard, to)
 	list := slices.DeleteFunc(slices.Clone(m.history.list()), func(w WatchedRange) bool { return w.Until < now })
@@ -255,11 +258,12 @@ func (m *Machine) saveWatched(b *storage.Batch, list []WatchedRange) {
 	b.Set(m.shard, storage.KindMeta, watchedKey(), appendWatched(nil, list))
 }
 
-// Watched returns the ranges whose changes are noted. The list must not be changed.
+// Watched returns the ranges whose changes are recorded. The list must not be changed.
 func (m *Machine) Watched() []WatchedRange { return m.history.list() }
 
-// KeptSince returns since when the changes of a range are all noted, and until when that goes on; kept is false if they are
-// not. A reader calls it after it has read the history: removals are known here before they are visible.
+// KeptSince returns the version after which the history of r is complete, and the time until which r will be recorded. kept is
+// false if r is not recorded. A reader must call it after reading the history: a trim shows here before it is visible in
+// storage, so the reader cannot miss it.
 func (m *Machine) KeptSince(r base.Range) (since, until base.Version, kept bool) {
 	return m.KeptFor(r, false)
 }
@@ -289,10 +293,10 @@ func (m *Machine) TrimmedTo() (to base.Version) {
 	return to
 }
 
-// UnneededTo returns a version up to which nobody reads the history. That is TrimmedTo, or 0 if a range has KeysOnly. Such a
+// UnneededTo returns a version up to which no reader needs the history. That is TrimmedTo, or 0 if a range has KeysOnly. Such a
 // range may have replaced narrower ones, whose write marks are older than its Since.
 func (m *Machine) UnneededTo() base.Version {
-	trimmed := m.TrimmedTo() // before the check, which then sees every range that this has seen
+	trimmed := m.TrimmedTo() // read first, so that the check below sees every range that TrimmedTo saw
 	if slices.ContainsFunc(m.history.list(), WatchedRange.hasKeysOnly) {
 		return 0
 	}
@@ -311,15 +315,15 @@ func (m *Machine) HistoryStart() base.Version {
 	return first - 1
 }
 
-// Changed returns a version that no change in the history exceeds.
+// Changed returns an upper bound for the versions of all changes in the history.
 func (m *Machine) Changed() base.Version { return base.Version(m.history.newest.Load()) }
 
-// Dropped returns the first version whose changes may be missing because a range was last taken off the list, or a later
-// one. After a jump of the clock that happens to ranges which are still watched.
+// Dropped returns the first version whose changes may be missing because of the most recent removal of a watched range, or a
+// higher version. After a jump of the clock, even ranges that are still being watched expire and are removed.
 func (m *Machine) Dropped() base.Version { return base.Version(m.history.dropped.Load()) }
 
-// Resolved returns the version up to which the history is complete: whatever is added to it later has a greater one. It
-// follows from the applied entries alone, so any replica may be asked.
+// Resolved returns the version up to which the history is complete: every change that is added later has a higher version. The
+// result depends only on the applied entries, so any replica may be asked.
 func (m *Machine) Resolved() base.Version {
 	clock := m.ShownClock() // before the locks: GroupMachine.Publish writes them in the other order
 	if m.locks.count.Load() == 0 {
@@ -329,7 +333,7 @@ func (m *Machine) Resolved() base.Version {
 	v.RLock()
 	defer v.RUnlock()
 	for _, t := range v.byTxn {
-		if len(preparedWrites(t.cmd)) > 0 || holdsRequest(t.cmd) { // its writes and its request ID get the version of the prepare at least
+		if len(preparedWrites(t.cmd)) > 0 || holdsRequest(t.cmd) { // its writes and its request ID will get at least the version of the prepare
 			clock = min(clock, t.cmd.Step.At-1)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // may hold millions of deleted entries, which a shard with frequent writes must not step over again and again.
 const lookAheadFactor = 4
 
-// shardState is everything besides the time that decides what a search finds.
+// shardState holds everything other than the time that determines the result of ExpiredFinder.Find.
 type shardState struct {
 	machine  *Machine
 	progress uint64
@@ -22,7 +22,7 @@ type shardState struct {
 type idleShard struct {
 	state shardState
 	since time.Time // when the state was first seen
-	until uint64    // nothing runs out before this time, in microseconds since the Unix epoch
+	until uint64    // nothing expires before this time, in microseconds since the Unix epoch
 }
 
 // IdleUntil returns a time before which Find has nothing to return. If that is not after now, Find has to be called. Most calls do
@@ -50,7 +50,7 @@ func (d *ExpiredFinder) IdleUntil(space storage.Space, m *Machine, now, progress
 	return d.idle.until
 }
 
-// awaitsAging reports whether Find would now count more of the remembered requests as old.
+// awaitsAging reports whether Find would now consider more of the remembered requests old enough to remove. See aging.
 func (d *ExpiredFinder) awaitsAging(m *Machine, least time.Duration) bool {
 	for class := range d.requests {
 		if d.requests[class].awaitsAging(&m.requests.indexes[class], least) {

@@ -16,23 +16,25 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// The image of a group that has always had one shard is the stream of that shard, in which its own
-// records are. That of any other group is
+// An image is the data that a snapshot transfer sends for one group. For a group that has always had one shard, the image is
+// that shard's stream, which includes the group's metadata. For any other group, the image is
 //
 //	magic 8 bytes | version u8 | frames
 //
-// A frame is its length, u32, and so many bytes. The first has the numbers of the shards, as a
-// groupState, and the xxHash of that, since a damaged one would overwrite other shards. The stream of
-// each shard follows, in frames, the last of them empty; then the records of the group, key and value in
-// a frame each, an empty frame, and the xxHash of these keys and values.
+// A frame is a length, u32, followed by that many bytes. The frames are, in order:
+//
+//   - The list of shards, encoded as a groupState, followed by its xxHash. A corrupt list would overwrite the wrong shards.
+//   - For each shard, its stream in any number of frames, and then an empty frame.
+//   - The group's metadata records, each with its key and value in one frame, and then an empty frame.
+//
+// The image ends with the xxHash of the metadata records.
 const (
 	imageMagic    = "\x89DCG\r\n\x1a\n"
 	imageVersion  = 1
 	maxFrameBytes = 1 << 30
 )
 
-// Export writes the image of a group in a snapshot. Shards that belong to another group by then are
-// left out.
+// Export writes the image of a group from a storage snapshot. It omits shards that belong to another group in that snapshot.
 func Export(ctx context.Context, sn *storage.Snapshot, id base.GroupID, w io.Writer) error {
 	from, state, err := findRecords(id, func(shard base.ShardID) source { return snapReader{sn, shard} })
 	if err != nil {
@@ -71,13 +73,13 @@ func Export(ctx context.Context, sn *storage.Snapshot, id base.GroupID, w io.Wri
 	return frames.records(from)
 }
 
-// frameWriter writes each piece as a frame.
+// frameWriter writes the data of each Write call as one frame.
 type frameWriter struct{ w io.Writer }
 
 // Write implements io.Writer.
 func (f frameWriter) Write(b []byte) (int, error) {
 	if len(b) == 0 {
-		return 0, nil // an empty frame is an end
+		return 0, nil // an empty frame would mark the end of the stream
 	}
 	var size [4]byte
 	binary.BigEndian.PutUint32(size[:], uint32(len(b)))
@@ -112,8 +114,8 @@ func (f frameWriter) records(from records) error {
 	return err
 }
 
-// Import replaces what the store has of the group by an image. Its own records go first and come last, so that
-// what an interrupted import leaves is not taken for a whole copy. Load must follow.
+// Import replaces the group's data in the store with an image. The group's metadata is deleted first and written last, so that
+// the remains of an interrupted import are not mistaken for a complete replica. Load must be called afterwards.
 func (g *GroupMachine) Import(ctx context.Context, r io.Reader) error {
 	in := bufio.NewReaderSize(r, 64<<10)
 	head, err := in.Peek(len(imageMagic))
@@ -153,8 +155,8 @@ func (g *GroupMachine) Import(ctx context.Context, r io.Reader) error {
 	return g.importRecords(frames)
 }
 
-// importShard reads the stream of a shard. One that belongs to a later group here stays: the image is
-// from before it was moved.
+// importShard imports the stream of one shard. If the shard belongs to a later group on this node, the stream is discarded,
+// because the image predates the regrouping.
 func (g *GroupMachine) importShard(ctx context.Context, shard base.ShardID, frames *frameReader) error {
 	if int(shard) >= g.store.Identity().Shards {
 		return fmt.Errorf("%w: image of group %d", base.ErrCorrupt, g.id)
@@ -202,7 +204,7 @@ func (g *GroupMachine) importRecords(frames *frameReader) error {
 	return b.Apply()
 }
 
-// forgetDurably deletes the records of a group, if there are any, before anything else is changed.
+// forgetDurably deletes the metadata of a group, if there is any, and syncs the deletion before anything else is changed.
 func forgetDurably(store *storage.Store, id base.GroupID) error {
 	b := store.NewBatch()
 	defer b.Release()
@@ -212,7 +214,7 @@ func forgetDurably(store *storage.Store, id base.GroupID) error {
 	return errors.Join(b.Apply(), store.Sync())
 }
 
-// forget deletes the records of a group that are among the entries of the node.
+// forget deletes the metadata that a group has in the node's space.
 func forget(store *storage.Store, b *storage.Batch, id base.GroupID) error {
 	at := locationOf(id)
 	for kv, err := range (records{at, store.Space(at.shard)}).all(nil) {
@@ -224,14 +226,14 @@ func forget(store *storage.Store, b *storage.Batch, id base.GroupID) error {
 	return nil
 }
 
-// frameReader reads the frames of one stream as a whole.
+// frameReader reads a sequence of frames as one stream.
 type frameReader struct {
 	r     *bufio.Reader
 	left  int
 	ended bool
 }
 
-// size begins the next frame; it is 0 at an end.
+// size reads the length of the next frame. It is 0 at the end of a stream.
 func (f *frameReader) size() (int, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(f.r, size[:]); err != nil {
@@ -244,7 +246,7 @@ func (f *frameReader) size() (int, error) {
 	return int(n), nil
 }
 
-// Read implements io.Reader. It ends with an empty frame.
+// Read implements io.Reader. It returns io.EOF at an empty frame.
 func (f *frameReader) Read(b []byte) (int, error) {
 	if f.left == 0 && !f.ended {
 		n, err := f.size()
@@ -267,15 +269,15 @@ func (f *frameReader) next() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var buf bytes.Buffer // not allocated at once: the size may be damaged
+	var buf bytes.Buffer // grown gradually, because the length may be corrupt
 	if _, err := io.CopyN(&buf, f.r, int64(n)); err != nil {
 		return nil, fmt.Errorf("%w: truncated image: %w", base.ErrCorrupt, err)
 	}
 	return buf.Bytes(), nil
 }
 
-// OwnedShards returns the shards with data that belong to a group. It goes by what the shards say: a copy that
-// was interrupted has left them without the records of the group.
+// OwnedShards returns the shards that have data and belong to a group. It reads the owner that each shard stores, because an
+// interrupted import leaves shards without the group's metadata.
 func OwnedShards(store *storage.Store, id base.GroupID) (owned []base.ShardID, err error) {
 	first, last := base.ShardID(0), base.ShardID(store.Identity().Shards-1)
 	if shard, single := id.Single(); single {
@@ -300,8 +302,8 @@ func DataOwner(store *storage.Store, shard base.ShardID) (owner base.GroupID, ha
 	return owner, true, err
 }
 
-// Drop deletes, durably, what the store has of a group: its records, and then the shards that belong to it, so that
-// a part of them is not taken for a whole copy. Usually there is nothing, and then it does not write.
+// Drop durably deletes a group from the store. It deletes the metadata before the shards, so that a partial deletion is not
+// mistaken for a complete replica. Usually the store has nothing of the group, and then Drop does not write.
 func Drop(store *storage.Store, id base.GroupID) error {
 	owned, err := OwnedShards(store, id)
 	if err != nil {
@@ -319,7 +321,7 @@ func Drop(store *storage.Store, id base.GroupID) error {
 		return err
 	}
 	for _, shard := range owned {
-		err := store.DropShardIf(shard, func() (bool, error) { // a copy of a later group may have replaced it by now
+		err := store.DropShardIf(shard, func() (bool, error) { // the image of a later group may have replaced the shard meanwhile
 			owner, err := OwnerOf(store.Space(shard), shard)
 			return owner == id, err
 		})

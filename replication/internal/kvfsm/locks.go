@@ -13,10 +13,10 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// The transaction space of a shard has an entry for each transaction that is prepared on it, and
-// on the anchor a commit record for each that other shards may still have prepared:
+// The transaction space of a shard has an entry for each transaction that is prepared on it. On an anchor, it also has a commit
+// record for each transaction that other shards may not have committed yet:
 //
-//	'p' transaction id -> the command that prepared it, with Step.At what it was answered
+//	'p' transaction id -> the prepare command, with the version that the shard returned in Step.At
 //	'o' transaction id -> version u8 | at u64 | count, shards uvarint | in version 2 the verdict
 //	'f'                -> at u64, see recordSet.floor
 const (
@@ -24,7 +24,7 @@ const (
 	outcomePrefix  = 'o'
 	floorPrefix    = 'f'
 	outcomeVersion = 1
-	// verdictVersion is that of a commit record with a verdict.
+	// verdictVersion is the format version of a commit record that has a logentry.Verdict.
 	verdictVersion = 2
 )
 
@@ -39,7 +39,7 @@ type txnLocks struct {
 	outcome atomic.Pointer[Decision]
 }
 
-// Decision is how a transaction has ended. The zero value says that it has not committed.
+// Decision is the outcome of a transaction. The zero value means that the transaction has not committed.
 type Decision struct {
 	At      base.Version
 	Verdict *logentry.Verdict // nil unless it has hot keys
@@ -80,7 +80,7 @@ func readLocks(cmd *logentry.Command) iter.Seq[base.Key] {
 // PreparedTxn is a transaction that is prepared on a shard, with its writes there. It is immutable.
 type PreparedTxn struct {
 	logentry.Owner
-	Writes []base.Write // an add among them is shared; any other add has become a put
+	Writes []base.Write // any add among them is a shared add, because other adds have become puts
 	shared bool
 	locks  *txnLocks // nil if it was read from a snapshot
 }
@@ -99,8 +99,8 @@ func (p PreparedTxn) SharedAdds(d Decision) iter.Seq[*logentry.SharedAdd] {
 	}
 }
 
-// Outcome returns how the shard has ended the transaction since. The outcome
-// is not known while the transaction is prepared, and may stay unknown, as when the replica gets a snapshot.
+// Outcome returns how the shard has ended the transaction since p was obtained. The outcome is unknown while the transaction is
+// prepared, and may stay unknown, for example if the replica installs a snapshot.
 func (p PreparedTxn) Outcome() (_ Decision, known bool) {
 	if p.locks != nil {
 		if d := p.locks.outcome.Load(); d != nil {
@@ -137,8 +137,8 @@ type lockTable struct {
 	byTxn    map[base.RequestID]*txnLocks
 	writers  map[base.Key]*txnLocks
 	readers  map[base.Key][]*txnLocks
-	ranges   []*txnLocks              // those that lock ranges
-	sharers  map[base.Key][]*txnLocks // those of one key have the same anchor
+	ranges   []*txnLocks              // the transactions that lock ranges
+	sharers  map[base.Key][]*txnLocks // holders of shared adds; those of one key all have the same anchor
 	requests map[base.RequestID]*txnLocks
 
 	// visible is the part that readers see. It is updated after the batch with the changes is
@@ -154,12 +154,12 @@ type lockTable struct {
 		release chan struct{}
 	}
 	recent recent
-	count  atomic.Int64                  // of visible.byTxn; saves readers the lock
-	list   atomic.Pointer[[]PreparedTxn] // of visible.byTxn; nil after a change
+	count  atomic.Int64                  // len(visible.byTxn); lets readers skip the mutex while it is 0
+	list   atomic.Pointer[[]PreparedTxn] // cached result of Machine.WriteLocks; nil after a change
 	staged []lockChange
 }
 
-// lockChange is a change that visible has not followed yet.
+// lockChange is the acquisition (held) or release of a transaction's locks that is not yet reflected in lockTable.visible.
 type lockChange struct {
 	*txnLocks
 	held bool
@@ -184,7 +184,7 @@ func (l *lockTable) load(space storage.Space) error {
 	l.visible.sharers = make(map[base.Key]int)
 	l.visible.requests = make(map[base.RequestID]*txnLocks)
 	l.show()
-	l.wake() // what was held may be no more
+	l.wake() // the reloaded state may lack locks that goroutines are waiting for
 	return nil
 }
 
@@ -259,7 +259,7 @@ func (l *lockTable) publish() {
 	l.show()
 }
 
-// show lets visible follow what is staged. REQUIRES: visible is locked.
+// show applies the staged changes to l.visible. REQUIRES: l.visible is locked.
 func (l *lockTable) show() {
 	released := false
 	for _, s := range l.staged {
@@ -342,7 +342,7 @@ func (l *lockTable) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bo
 			}
 		}
 	}
-	// A claim has written nothing yet. It only keeps out readers whose locks would be in the way of its commit.
+	// A claim has not written anything yet. So it blocks only readers that take locks, which would obstruct its commit.
 	locks := cmd.Step.Kind == logentry.StepPrepare || cmd.Step.Kind == logentry.StepLockReads
 	for key := range readLocks(cmd) {
 		if t := l.writers[key]; locks || !t.isClaim() {
@@ -365,12 +365,13 @@ func (l *lockTable) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bo
 	return by, blocked
 }
 
-// isClaim reports whether there are locks, and those of a claim that keeps others from reading. They last for as long as a function runs.
+// isClaim reports whether t, which may be nil, is the claim of an Update with writes. Such a claim locks its written keys
+// exclusively for as long as the Update's function runs.
 func (t *txnLocks) isClaim() bool {
 	return t != nil && t.cmd.Step.Kind == logentry.StepLockReads && len(t.cmd.Writes) > 0
 }
 
-// reads reports whether a transaction has read the key, or that it is absent.
+// reads reports whether a transaction holds a read lock on the key, or on a range that contains it.
 func (l *lockTable) reads(key base.Key) bool {
 	return len(l.readers[key]) > 0 || slices.ContainsFunc(l.ranges, func(t *txnLocks) bool { return t.readRange(key) })
 }
@@ -385,8 +386,8 @@ func (t *txnLocks) readRange(key base.Key) bool {
 	return false
 }
 
-// LockOwner returns the transaction that has the write lock of a key, or the zero Owner if the lock is shared. If there is no lock, the writes
-// of earlier transactions are in storage.
+// LockOwner reports whether a key has a write lock, and returns the lock's owner. The Owner is zero if shared adds hold the
+// lock. If the key is not locked, the writes of all earlier transactions to it are visible in storage.
 func (m *Machine) LockOwner(key base.Key) (logentry.Owner, bool) {
 	if m.locks.count.Load() == 0 {
 		return logentry.Owner{}, false
@@ -398,7 +399,7 @@ func (m *Machine) LockOwner(key base.Key) (logentry.Owner, bool) {
 	return t, found || v.sharers[key] > 0
 }
 
-// WriteLocks returns the prepared transactions that write anything. The list is shared.
+// WriteLocks returns the prepared transactions that write anything. The list is shared, and must not be changed.
 func (m *Machine) WriteLocks() []PreparedTxn {
 	if m.locks.count.Load() == 0 {
 		return nil
@@ -415,16 +416,16 @@ func (m *Machine) WriteLocks() []PreparedTxn {
 			list = append(list, PreparedTxn{t.Owner, t.cmd.Writes, len(t.cmd.Shared) > 0, t})
 		}
 	}
-	m.locks.list.Store(&list) // the lock keeps changes away
+	m.locks.list.Store(&list) // safe, because the read lock excludes changes
 	return list
 }
 
-// recent has the names of the transactions that were prepared last, by their numbers.
+// recent is a ring buffer of the IDs of the most recently prepared transactions. Prepares are numbered consecutively.
 type recent struct {
 	mu    sync.Mutex    // protects names, and changes of added
-	added atomic.Uint64 // counted before the prepare is visible
+	added atomic.Uint64 // number of the newest prepare; incremented before the prepare is visible
 	names [256]base.RequestID
-	shown atomic.Uint64 // up to which the list of PreparedTxn goes
+	shown atomic.Uint64 // number of the newest prepare that Machine.WriteLocks includes
 }
 
 func (r *recent) add(txn base.RequestID) {
@@ -433,16 +434,16 @@ func (r *recent) add(txn base.RequestID) {
 	r.names[r.added.Add(1)%uint64(len(r.names))] = txn
 }
 
-// show says that readers know all by now.
+// show records that all prepares so far are visible to readers.
 func (r *recent) show() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.shown.Store(r.added.Load())
 }
 
-// since returns those behind a number; all is false if there were too many.
+// since returns the transactions that were prepared after the given number. all is false if the buffer no longer has them all.
 func (r *recent) since(number uint64) (txns []base.RequestID, all bool) {
-	if r.added.Load() == number { // every view asks every shard
+	if r.added.Load() == number { // fast path, because every view calls this for every shard
 		return nil, true
 	}
 	r.mu.Lock()
@@ -461,8 +462,8 @@ func (r *recent) since(number uint64) (txns []base.RequestID, all bool) {
 // includes.
 func (m *Machine) PrepareCount() uint64 { return m.locks.recent.shown.Load() }
 
-// PreparedSince returns the transactions that a snapshot shows as prepared and that may have been
-// so only after PrepareCount returned that number.
+// PreparedSince returns the transactions that a snapshot shows as prepared, and that may have been prepared after PrepareCount
+// returned known.
 func (m *Machine) PreparedSince(sn *storage.Snapshot, known uint64) ([]PreparedTxn, error) {
 	txns, all := m.locks.recent.since(known)
 	if all && len(txns) == 0 {
@@ -471,8 +472,7 @@ func (m *Machine) PreparedSince(sn *storage.Snapshot, known uint64) ([]PreparedT
 	return m.preparedIn(sn, txns, all)
 }
 
-// preparedIn returns those of some transactions that a snapshot shows as prepared, or all that it
-// does.
+// preparedIn returns the transactions with writes that a snapshot shows as prepared. If some is set, it considers only txns.
 func (m *Machine) preparedIn(sn *storage.Snapshot, txns []base.RequestID, some bool) (list []PreparedTxn, err error) {
 	found := func(cmd *logentry.Command) {
 		if len(preparedWrites(cmd)) > 0 {
@@ -515,8 +515,8 @@ func (m *Machine) Prepared() []logentry.Owner {
 	return all
 }
 
-// PreparedAt returns the version that the shard gave the prepare of a transaction, if that still has locks. The transaction cannot
-// have committed before.
+// PreparedAt returns the version that the shard assigned to the prepare of a transaction, if the transaction still holds locks.
+// The transaction's commit version is at least that high.
 func (m *Machine) PreparedAt(txn base.RequestID) (_ base.Version, found bool) {
 	v := &m.locks.visible
 	v.RLock()
@@ -588,7 +588,7 @@ func prepared(entries iter.Seq2[storage.KV, error], found func(*logentry.Command
 	return nil
 }
 
-// CommitRecord is a transaction that was applied, as its anchor remembers it.
+// CommitRecord is the anchor's record that a transaction has committed.
 type CommitRecord struct {
 	Txn     base.RequestID
 	At      base.Version
@@ -624,8 +624,8 @@ func decodeCommitRecord(id base.RequestID, buf []byte) (*CommitRecord, error) {
 	return d, nil
 }
 
-// LoadCommitRecord returns what an anchor remembers of a transaction; nil if it was not
-// applied, or not yet, or is resolved everywhere.
+// LoadCommitRecord reads the commit record of a transaction from its anchor. It returns nil if the transaction has not
+// committed, or if the record was dropped because all shards have applied the commit.
 func LoadCommitRecord(space storage.Space, id base.RequestID) (*CommitRecord, error) {
 	buf, found, err := space.Value(storage.KindTxn, outcomeKey(id))
 	if err != nil || !found {
@@ -643,12 +643,12 @@ func CommitRecordIn(sn *storage.Snapshot, anchor base.ShardID, id base.RequestID
 	return decodeCommitRecord(id, buf)
 }
 
-// SaveCommitRecord writes into b that an anchor has applied a transaction, as StepDecide does.
+// SaveCommitRecord writes a commit record for an anchor into b, as StepDecide does.
 func SaveCommitRecord(b *storage.Batch, anchor base.ShardID, d *CommitRecord) {
 	b.Set(anchor, storage.KindTxn, outcomeKey(d.Txn), d.append(nil))
 }
 
-// HasPreparedAt reports whether the data of a shard that no machine serves have a prepared transaction.
+// HasPreparedAt reports whether a transaction is prepared in the stored data of a shard. It needs no running Machine.
 func HasPreparedAt(space source, txn base.RequestID) (bool, error) {
 	_, found, err := space.Value(storage.KindTxn, preparedKey(txn))
 	return found, err

@@ -9,28 +9,28 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// maxOrigins bounds the origins of a group. A node has one origin for each start. Beyond the
-// bound the least recently used one is dropped, and its entries are refused: see origins.expired.
+// maxOrigins bounds the origins that a group remembers. An origin identifies the entries that one node proposes between a start
+// and the next stop. Beyond the bound, the least recently used origin is dropped, and retries of its entries are refused. See
+// origins.expired.
 const maxOrigins = 256
 
-// originPrefix begins the keys of remembered entries, where the group has its records:
+// originPrefix begins the keys of remembered entries, which are among the group's metadata:
 //
 //	'e' origin u64 | slot u8 -> version u8 | sequence u64 | floor u64 | head | results
 //
-// The head is how far the group had come with the entry. The slot of an entry is its
-// sequence number modulo Window, so an origin overwrites its own oldest entry
-// and never takes more room.
+// The head is the group's log position after the entry. The slot of an entry is its sequence number modulo logentry.Window, so
+// an origin overwrites its own oldest entry and its space is bounded.
 const (
 	originPrefix = 'e'
 	slotVersion  = 2
 )
 
-// origins has the results of the newest entries of each origin.
+// origins holds the results of the newest entries of each origin, so that a retried entry is not applied twice.
 type origins map[uint64]*origin
 
 type origin struct {
-	floor uint64 // entries below are decided for good
-	index uint64 // of the newest of its entries in the log
+	floor uint64 // the node no longer waits for entries below this sequence number
+	index uint64 // log index of the origin's newest entry
 	slots [logentry.Window]slot
 }
 
@@ -97,8 +97,8 @@ func (s origins) get(id uint64) *origin {
 	return o
 }
 
-// recall reports whether the entry must not be applied: because it was applied before, or because
-// it is below the floor of its origin; results is nil in the second case.
+// recall reports whether the entry must be skipped. If it was applied before, recall also returns its results. If it is below the
+// floor of its origin, results is nil.
 func (s origins) recall(e *logentry.Entry) (results []byte, over bool) {
 	o := s[e.Origin]
 	if o == nil {
@@ -113,8 +113,9 @@ func (s origins) recall(e *logentry.Entry) (results []byte, over bool) {
 	return nil, false
 }
 
-// expired reports whether the group may have applied an entry and forgotten that. Every origin that was dropped had its last entry
-// before those of all that are left. So an origin that began to propose after the oldest of these was not dropped.
+// expired reports whether the group may have applied an entry and then forgotten its origin. Origins are dropped in the order of
+// their last entries. So an origin cannot have been dropped if it began to propose (e.Since) after the last entry of the oldest
+// remaining origin.
 func (s origins) expired(e *logentry.Entry) bool {
 	return e.Since != 0 && len(s) >= maxOrigins && s[e.Origin] == nil && e.Since < s[s.oldest()].index
 }
@@ -122,7 +123,7 @@ func (s origins) expired(e *logentry.Entry) bool {
 // oldest returns the origin that was used least recently. There must be one.
 func (s origins) oldest() (oldest uint64) {
 	found := false
-	for id, o := range s { // the indexes differ, so the order does not matter
+	for id, o := range s { // deterministic despite the map order, because the indexes are distinct
 		if !found || o.index < s[oldest].index {
 			oldest, found = id, true
 		}
@@ -167,8 +168,8 @@ func (l location) setSlot(b *storage.Batch, origin, floor uint64, after head, sl
 	b.Set(l.shard, storage.KindMeta, l.slotKey(origin, int(sl.sequence%logentry.Window)), append(value, sl.results...))
 }
 
-// forgetDecided deletes the results of entries that no caller waits for, which origins of stopped
-// nodes would keep for ever. The newest entry of each origin stays, with its floor and head.
+// forgetDecided deletes the results of entries that no caller waits for. The origins of stopped nodes would otherwise keep them
+// forever. The newest entry of each origin stays, because it holds the floor and the head.
 func (s origins) forgetDecided(b *storage.Batch, from location) {
 	for id, o := range s {
 		for at := range o.slots {

@@ -9,7 +9,7 @@ import (
 // at a time raises it, any number wait for it. The zero value is ready for use.
 type Progress struct {
 	reached atomic.Uint64
-	waiting atomic.Int32 // as many as are in mu.readers; saves Reach the lock
+	waiting atomic.Int32 // len(mu.readers); lets Reach skip the mutex while it is 0
 
 	mu struct {
 		sync.Mutex
@@ -25,8 +25,8 @@ type reader struct {
 // Reached returns the number.
 func (p *Progress) Reached() uint64 { return p.reached.Load() }
 
-// Await returns a channel that is closed once the number is reached; nil if it is. A reader that stops
-// waiting before must pass the channel to Forget.
+// Await returns a channel that is closed once the number is reached, or nil if it has been reached already. A caller that stops
+// waiting early must pass the channel to Forget.
 func (p *Progress) Await(number uint64) <-chan struct{} {
 	if p.Reached() >= number {
 		return nil
@@ -34,7 +34,7 @@ func (p *Progress) Await(number uint64) <-chan struct{} {
 	ready := make(chan struct{})
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.waiting.Add(1) // before the second look: Reach looks in the other order
+	p.waiting.Add(1) // before the second check, because Reach stores the number and then loads waiting
 	if p.Reached() >= number {
 		p.waiting.Add(-1)
 		return nil

@@ -15,11 +15,11 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// A watched range with KeysOnly has the history record which keys were put, without their values. That is enough for a
-// base.WriteMark. Such ranges and those of watches never serve one another.
+// For a watched range with KeysOnly set, the history records which keys were put, without their values. That is enough to check a
+// base.WriteMark. Such ranges cannot serve watches, and the ranges of watches cannot serve write marks.
 
-// putFilter saves most reads of the history. It differs between replicas, but never denies a put that the history has. It is a
-// Bloom filter of primaries with versions in place of bits.
+// putFilter avoids most reads of the history. It is a Bloom filter of primaries that stores the version of the newest put in place
+// of each bit. It may differ between replicas, but has no false negatives.
 type putFilter struct {
 	floor  base.Version // the filter knows the puts after this version
 	newest [1 << putFilterBits]atomic.Uint64
@@ -28,7 +28,7 @@ type putFilter struct {
 const putFilterBits = 12
 
 func (f *putFilter) entries(primary string) [2]*atomic.Uint64 {
-	hash := xxhash.Sum64String(primary) // its lowest bits may be the same for the whole shard
+	hash := xxhash.Sum64String(primary) // use the high bits, because the low bits may be the same for the whole shard
 	return [2]*atomic.Uint64{&f.newest[hash>>(64-putFilterBits)], &f.newest[hash<<putFilterBits>>(64-putFilterBits)]}
 }
 
@@ -41,12 +41,12 @@ func (f *putFilter) add(c *storage.Change) {
 	}
 }
 
-// recordsKey reports whether a range with KeysOnly has the key.
+// recordsKey reports whether a range with KeysOnly set contains the key.
 func (h *history) recordsKey(key base.Key) bool {
 	return h.puts.Load() != nil && slices.ContainsFunc(h.list(), func(w WatchedRange) bool { return w.KeysOnly && w.Range.Contains(key) })
 }
 
-// notePutKey records a put that no watch is to see.
+// notePutKey records the key of a put for write marks. Watches do not see such an entry.
 func (m *Machine) notePutKey(b *storage.Batch, key base.Key, version base.Version) {
 	if m.history.recordsKey(key) {
 		m.history.add(b, m.shard, &storage.Change{Kind: storage.ChangePutKey, Version: version, Key: key})
@@ -77,7 +77,8 @@ func (m *Machine) keepKeys(b *storage.Batch, cmd *logentry.Command, res *logentr
 	m.saveWatched(b, append(append(others, keyed...), next))
 }
 
-// KeysKeptUntil returns until when the shard records the puts in r, if it has begun to at or before a version. Otherwise it returns 0.
+// KeysKeptUntil returns the time until which the shard records the puts in r. It returns 0 unless the recording started at or
+// before the version begun.
 func (m *Machine) KeysKeptUntil(r base.Range, begun base.Version) (until base.Version) {
 	for _, w := range m.history.list() {
 		if w.KeysOnly && w.Since <= begun && w.Until > until && w.Range.Covers(r) {
@@ -136,8 +137,8 @@ func (m *Machine) Puts(ctx context.Context, primaries []string, after base.Posit
 	}
 }
 
-// PutSince reports whether the history has a put that one of the reads with ChecksHistory rules out. Each of those lies within
-// one primary. Any goroutine may call it.
+// PutSince reports whether the history has a put that invalidates one of the reads. It considers only reads for which
+// ChecksHistory is true, each of which lies within one primary. Any goroutine may call it.
 func (m *Machine) PutSince(ctx context.Context, reads []logentry.RangeRead) (bool, error) {
 	suspects, oldest := map[string][]logentry.RangeRead{}, base.Version(math.MaxInt64)
 	for _, read := range reads {

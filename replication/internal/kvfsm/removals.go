@@ -12,7 +12,8 @@ import (
 const (
 	// maxListedKeys is the number of keys up to which the deletion of a primary is reported key by key.
 	maxListedKeys = 256
-	// maxRemovalPages ends a command at the next primary, so that it delays other writes by milliseconds only.
+	// maxRemovalPages is the number of pages after which a command stops at the next primary, so that it delays other writes by
+	// only milliseconds.
 	maxRemovalPages = 16
 )
 
@@ -24,13 +25,13 @@ type removals struct {
 	version base.Version
 
 	changes []storage.Change
-	pages   int      // that had items
+	pages   int      // number of non-empty pages read
 	listed  base.Key // the keys before this one are in changes
 	resume  base.Key // if not zero, the list is full and the command deletes only the keys before this one
 }
 
-// listRemovals returns the events for the watched keys in r, and where the deletion has to stop; zero if it need not. It reads
-// storage, not a batch: see logentry.Command.ScansStore.
+// listRemovals returns the events for the watched keys in r. resume is the key at which the deletion has to stop, or zero if it
+// may cover all of r. It reads from storage, not from a batch, see logentry.Command.ScansStore.
 func (m *Machine) listRemovals(r base.Range, version base.Version) (_ []storage.Change, resume base.Key, _ error) {
 	var watched []base.Range
 	for _, w := range m.history.list() {
@@ -81,7 +82,7 @@ func (l *removals) addPage(r base.Range) (more bool, _ error) {
 		return true, nil
 	}
 	for _, item := range items {
-		if more && item.Key.Primary == last { // the next page shows how large it is
+		if more && item.Key.Primary == last { // left for the next page, which shows how many keys this primary has
 			break
 		}
 		kind := base.EventDelete

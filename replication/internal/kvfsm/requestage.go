@@ -9,12 +9,13 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// RequestDecided returns when the request of a caller with a sequence number of Sweep.RequestsTo was decided, or 0 if it is forgotten.
+// RequestDecided returns when the request with a sequence number in the index of logentry.CallerRequests was decided, or 0 if it
+// is forgotten.
 func (m *Machine) RequestDecided(sequence uint64) (base.Version, error) {
 	return m.requests.indexes[logentry.CallerRequests].decided(m.store.Space(m.shard), sequence)
 }
 
-// ForgottenBy returns how many requests of one class a sweep forgets at most.
+// ForgottenBy returns an upper bound for the number of requests that a sweep removes from any one class.
 func (m *Machine) ForgottenBy(sweep *logentry.Sweep) uint64 {
 	return max(m.requests.indexes[logentry.CallerRequests].sizeUpTo(sweep.RequestsTo), m.requests.indexes[logentry.GeneratedRequests].sizeUpTo(sweep.GeneratedTo))
 }
@@ -31,7 +32,7 @@ func (r Retention) of(class logentry.RequestClass) Retention {
 // requestFinder finds the requests of one class that may be forgotten.
 type requestFinder struct {
 	aging    aging
-	began    time.Time // of the first search; the retention of restored requests counts from here
+	began    time.Time // time of the first search; the retention of restored requests counts from here
 	restored uint64    // requestIndex.restored at that time; a promotion changes it
 }
 
@@ -49,7 +50,8 @@ func (f *requestFinder) find(space storage.Space, index *requestIndex, fenced bo
 	}
 	before := base.Version(max(int64(now)-keep.Retention.Microseconds(), 0))
 	if index.hasRestored() && time.Since(f.began) < keep.Retention {
-		// The first request after the restore shows since when the cache serves. Without it, each restart would start the wait again.
+		// The first request after the restore shows when the cache resumed service. Without this check, each restart would start
+		// the retention period again.
 		resumed, err := index.keys.firstFrom(space, f.restored)
 		if err != nil {
 			return 0, err
@@ -61,7 +63,7 @@ func (f *requestFinder) find(space storage.Space, index *requestIndex, fenced bo
 	return index.expiring(space, keep.Requests, before, last, keep.Limit)
 }
 
-// awaitsAging reports whether find would now count more of the remembered requests as old.
+// awaitsAging reports whether find would now consider more of the remembered requests old enough to remove.
 func (f *requestFinder) awaitsAging(index *requestIndex, least time.Duration) bool {
 	if least <= 0 || index.size() == 0 {
 		return false
@@ -85,15 +87,16 @@ func (l *requestIndex) nextExpiry(space storage.Space, keep Retention) uint64 {
 	return uint64(decided) + uint64(keep.Retention.Microseconds())
 }
 
-// aging knows of some remembered requests that they are old, whatever the clocks say: one
-// that is ahead must not make a shard forget what may still be repeated.
+// aging tracks which requests have existed for a minimum time, measured by the monotonic clock. A system clock that jumps ahead
+// must not make a shard forget requests that may still be retried.
 type aging struct {
-	old   uint64 // requests up to this one are as old as they have to be
-	next  uint64 // so far they will be soon
+	old   uint64 // requests up to this sequence number have reached the minimum age
+	next  uint64 // the newest sequence number at the time since; becomes old after the minimum age
 	since time.Time
 }
 
-// last returns the last request that was there for so long.
+// last returns the highest sequence number that is known to have existed for at least the duration least. newest returns the
+// current highest sequence number.
 func (a *aging) last(least time.Duration, newest func() (uint64, error)) (uint64, error) {
 	if least <= 0 {
 		return math.MaxUint64, nil

@@ -20,8 +20,8 @@ const (
 	rebuildStepIDs = 32 << 10
 )
 
-// requestFilter knows in memory that a shard does not remember a request ID, so that a new ID needs no read of the store. It is a list
-// of Bloom filters, called generations, which take two to four bytes per remembered ID.
+// requestFilter answers from memory that a shard does not remember a request ID, so that a new ID needs no read of the store. It
+// is a list of Bloom filters, called generations, which take two to four bytes per remembered ID.
 //
 // Invariant: while the list is complete, it has every ID that is stored or in an unapplied batch. An ID is added before its batch is
 // applied, and nothing removes one, so a discarded batch does no harm. Forgotten IDs leave by a rebuild, which replaces the older
@@ -35,7 +35,7 @@ type requestFilter struct {
 	active      *bloomFilter  // the last generation, if it may take more IDs
 	newest      sequencePlace // of the ID that was added last
 	rebuild     *filterRebuild
-	remembered  int // IDs at the last call of dueRebuild
+	remembered  int // number of stored IDs at the last call of dueRebuild
 }
 
 // sequencePlace is the place of a request in an index. The zero value stands for none.
@@ -46,8 +46,8 @@ type sequencePlace struct {
 
 // filterRebuild is a scan of the stored IDs. Only the goroutine that calls MaintainRequestFilter changes it.
 type filterRebuild struct {
-	replaces int           // how many of the oldest generations
-	awaits   sequencePlace // the newest ID in those; the scan starts once its batch is applied
+	replaces int           // how many of the oldest generations the result replaces
+	awaits   sequencePlace // the newest ID in those generations; the scan starts once its batch is applied
 	into     *bloomFilter
 	next     []byte // the key at which the scan continues
 }
@@ -70,7 +70,7 @@ func (f *requestFilter) setGenerations(list []*bloomFilter, complete bool) {
 	}
 }
 
-// add adds an ID. remembered is how many the shard has, from which a new generation gets its size.
+// add adds an ID. remembered is the number of IDs that the shard stores, which determines the size of a new generation.
 func (f *requestFilter) add(id base.RequestID, place sequencePlace, remembered int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -134,7 +134,7 @@ func (p sequencePlace) isApplied(space storage.Space) (bool, error) {
 }
 
 // MaintainRequestFilter takes one step to complete or shrink the filter of request IDs, and reports whether another should follow at once.
-// Any one goroutine may call it.
+// Any goroutine may call it, but only one at a time.
 func (m *Machine) MaintainRequestFilter() (more bool, _ error) {
 	r, space := m.requests.filter.dueRebuild(m.Requests()), m.store.Space(m.shard)
 	if r == nil {

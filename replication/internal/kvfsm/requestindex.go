@@ -11,27 +11,27 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// indexKeys are the first bytes of the entries of one requestIndex:
+// indexKeys holds the key prefixes of the entries of one requestIndex:
 //
 //	sequence | sequence number u64   -> at u64 | request id
 //
-// Sequence numbers are dense and requests are forgotten from the oldest on, so the first and the last entry tell how many there
-// are. When all are forgotten, one entry more has the number of the next, since all replicas must go on alike:
+// Sequence numbers are dense and requests are forgotten oldest first, so the first and the last entry determine their number. When
+// the index becomes empty, a separate entry stores the next sequence number, because all replicas must continue with the same one:
 //
 //	nothing                          -> next sequence number u64
 //
-// A restore may leave a few holes in the sequence. It also records where it has ended, see markRestored:
+// A restore may leave a few holes in the sequence. It also records where the restored requests end, see markRestored:
 //
 //	restore                          -> next sequence number u64
 type indexKeys struct{ sequence, nothing, restore byte }
 
-// requestIndex knows the remembered requests of one class by their sequence numbers.
+// requestIndex orders the remembered requests of one class by sequence number.
 type requestIndex struct {
 	keys        indexKeys
-	first, next uint64 // the remembered ones are [first, next)
+	first, next uint64 // the remembered requests have the sequence numbers [first, next)
 	count       atomic.Int64
 	oldest      atomic.Uint64 // first, for readers on other goroutines
-	restored    atomic.Uint64 // requests before this one predate a restore
+	restored    atomic.Uint64 // requests below this sequence number predate a restore
 }
 
 // sequenceEntry is an entry of a requestIndex.
@@ -96,7 +96,7 @@ func (k indexKeys) last(space storage.Space) (uint64, error) {
 	return e.sequence, err
 }
 
-// readSequenceNumber reads an entry that holds one, and returns 0 if there is no such entry.
+// readSequenceNumber reads an entry whose value is a sequence number. It returns 0 if there is no such entry.
 func readSequenceNumber(space storage.Space, key byte) (uint64, error) {
 	value, found, err := space.Value(storage.KindRequest, []byte{key})
 	if err != nil || !found {
@@ -155,17 +155,19 @@ func (l *requestIndex) decided(space storage.Space, sequence uint64) (base.Versi
 	return e.at, nil
 }
 
-// expiring returns the requests that were decided before the given version or are more than keep, oldest first and at most limit,
-// as the sequence number up to which they may be forgotten; 0 if there are none. None is that comes after the number last. The
-// search starts at the oldest request, not at the beginning of the index, where the engine would step over every request that was
-// forgotten since its last flush.
+// expiring returns the sequence number up to which requests may be forgotten, or 0 if none may. A request qualifies if it was
+// decided earlier than the version before, or if it is not among the newest keep requests. The result covers at most limit
+// requests, and never exceeds last.
+//
+// The search starts at the oldest request. At the beginning of the index, the engine would have to step over the tombstone of
+// every request that was forgotten since its last flush.
 func (l *requestIndex) expiring(space storage.Space, keep int, before base.Version, last uint64, limit int) (to uint64, _ error) {
 	oldest := l.oldest.Load()
 	if oldest > last {
 		return 0, nil
 	}
 	excess := min(l.size()-keep, limit)
-	if excess <= 0 { // mostly the oldest request is too young, and a whole page need not be read
+	if excess <= 0 { // usually even the oldest request is too young, which saves reading a whole page
 		if e, err := l.keys.firstFrom(space, oldest); err != nil || e.at >= before {
 			return 0, err
 		}
@@ -203,7 +205,7 @@ func (l *requestIndex) upTo(b *storage.Batch, shard base.ShardID, to uint64) (en
 	return entries, nil
 }
 
-// forget removes the remembered requests up to the given sequence number, whose entries upTo has returned.
+// forget removes the remembered requests up to the sequence number to. entries is the result of upTo for that number.
 func (l *requestIndex) forget(b *storage.Batch, shard base.ShardID, to uint64, entries []sequenceEntry) {
 	for _, e := range entries {
 		b.Unset(shard, storage.KindRequest, idKey(e.id))

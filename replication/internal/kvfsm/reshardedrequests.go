@@ -11,13 +11,13 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// maxReshardedRequests bounds the copies that CopyRequests writes of requests without a home, in all shards together. It is what
-// a cache with default options retains at most before base.Format070.
+// maxReshardedRequests bounds the total number of copies that CopyRequests writes for requests without a home. It is the most that
+// a cache with default options retains before base.Format070.
 const maxReshardedRequests = 3_000_000
 
-// CopyRequests copies the remembered requests into a new store with another number of shards. A request's shard is its home
-// modulo the shard count. One from before base.Format070 has no home, so it goes to every shard that a retry could reach, and
-// only the newest of those are copied.
+// CopyRequests copies the remembered requests into a new store with a different number of shards. A request's home is a stored
+// hash, which modulo the shard count selects its shard. A request from before base.Format070 has no home, so it is copied to every
+// shard that a retry could reach. Only the newest of those requests are copied.
 func CopyRequests(ctx context.Context, from, into *storage.Store) error {
 	shards := into.Identity().Shards
 	classes := greatestCommonDivisor(from.Identity().Shards, shards)
@@ -36,7 +36,7 @@ func CopyRequests(ctx context.Context, from, into *storage.Store) error {
 	return moveToHomes(ctx, from, into)
 }
 
-// UncopiedRequests returns how many requests CopyRequests leaves out for a store with so many shards.
+// UncopiedRequests returns how many requests CopyRequests would omit for a store with the given number of shards.
 func UncopiedRequests(from *storage.Store, shards int) (left int, _ error) {
 	classes := greatestCommonDivisor(from.Identity().Shards, shards)
 	for class := range classes {
@@ -49,8 +49,8 @@ func UncopiedRequests(from *storage.Store, shards int) (left int, _ error) {
 	return left, nil
 }
 
-// newestHomeless returns up to limit requests without a home of the shards first, first+step and so on, oldest first. It also
-// returns how many there are.
+// newestHomeless collects the requests that have no home from the shards first, first+step and so on. It returns the newest
+// limit of them, oldest first, and their total number.
 func newestHomeless(store *storage.Store, first, step, limit int) (records []FeedRecord, all int, _ error) {
 	trim := func() {
 		slices.SortFunc(records, func(a, b FeedRecord) int { return cmp.Compare(a.Result.At, b.Result.At) })
@@ -136,10 +136,11 @@ func (c *indexCursor) fill(from uint64) error {
 	return nil
 }
 
-// requestsByAge yields the requests of all shards, oldest first, because a shard forgets them in the order in which it gets them.
+// requestsByAge yields the requests of all shards, oldest first. The order matters because a shard forgets requests in the order
+// in which it stored them.
 func requestsByAge(store *storage.Store) iter.Seq2[FeedRecord, error] {
 	return func(yield func(FeedRecord, error) bool) {
-		var cursors []*indexCursor // the one with the oldest entry is the last
+		var cursors []*indexCursor // sorted so that the cursor with the oldest entry is last
 		insert := func(c *indexCursor) {
 			if len(c.page) == 0 {
 				return
@@ -169,7 +170,7 @@ func requestsByAge(store *storage.Store) iter.Seq2[FeedRecord, error] {
 	}
 }
 
-// take returns the next request of the cursor. Its Result is nil if the entry has none.
+// take returns the next request of the cursor. Its Result is nil if no result is stored for the index entry.
 func (c *indexCursor) take() (FeedRecord, error) {
 	e := c.page[0]
 	result, _, err := Lookup(c.space, e.id)

@@ -25,13 +25,14 @@ func (l *requestLog) markRestored(b *storage.Batch, shard base.ShardID) {
 // hasRestored reports whether any request from before a restore is still remembered.
 func (l *requestIndex) hasRestored() bool { return l.oldest.Load() < l.restored.Load() }
 
-// IsAboutRequests reports whether the record is one for SiteRecord.
+// IsAboutRequests reports whether the record adds or forgets requests, and so can be converted with SiteRecord.
 func (f *FeedRecord) IsAboutRequests() bool {
 	return f.Kind == FeedRequest || f.Kind == FeedForget || f.Kind == FeedForgetGenerated
 }
 
-// SiteRecord returns what a record about requests does to a copy of its shard. A copy that does not use cluster format 9 cannot have
-// classes. It keeps generated IDs among the others, and forgets them once no retention can cover them.
+// SiteRecord converts a feed record about requests into the change that a standby or a restored store applies. hasClasses is false
+// if that target does not use cluster format 9, and so has only one request index. It then keeps generated IDs with the others,
+// and forgets them only once they are older than the longest possible retention.
 func (f *FeedRecord) SiteRecord(hasClasses bool) logentry.SiteRecord {
 	record := logentry.SiteRecord{Request: f.Request, Result: f.Result, ForgetTo: f.ForgetTo}
 	switch {
@@ -84,7 +85,7 @@ func (l *requestLog) replay(store *storage.Store, shard base.ShardID, records []
 	return b.Apply()
 }
 
-// apply remembers and forgets requests as another copy of the shard has done.
+// apply adds and forgets requests, as the shard from which the records come has done.
 func (l *requestLog) apply(b *storage.Batch, shard base.ShardID, records []logentry.SiteRecord) (err error) {
 	for i := 0; i < len(records) && err == nil; i++ {
 		if r := &records[i]; r.Result == nil {
@@ -96,7 +97,7 @@ func (l *requestLog) apply(b *storage.Batch, shard base.ShardID, records []logen
 	return err
 }
 
-// replace remembers a request in place of any other that has used its ID. That leaves a hole in the sequence.
+// replace stores a request, and removes an older request with the same ID. The removal leaves a hole in the sequence.
 func (l *requestLog) replace(b *storage.Batch, shard base.ShardID, id base.RequestID, entry logentry.Remembered) error {
 	buf, found, err := b.Value(shard, storage.KindRequest, idKey(id))
 	if err != nil {
@@ -104,7 +105,7 @@ func (l *requestLog) replace(b *storage.Batch, shard base.ShardID, id base.Reque
 	}
 	if found {
 		old, err := logentry.DecodeRemembered(buf)
-		if err != nil || old.At >= entry.At { // the base has this use of the ID, or a later one
+		if err != nil || old.At >= entry.At { // the base backup already has this use of the ID, or a later one
 			return err
 		}
 		b.Unset(shard, storage.KindRequest, l.indexes[old.Class(id)].keys.entry(old.Sequence))

@@ -9,11 +9,12 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Some writes depend on the stored record: an add, a touch, and a put that keeps the expiry. A machine settles them:
-// it turns each into a put of the new value when it writes it, or when it prepares the transaction.
+// Some writes depend on the stored record: an add, a touch, and a put that keeps the expiry. To settle such a write is to turn it
+// into a plain put of the resulting value. A Machine does that when it applies the write, or when it prepares its transaction.
 
-// judges returns the time by which the reads and the conditions of a command are judged. A command of version 2 is judged by
-// the version that it gets, which may be later than now: an add must not count up a number that has expired by then.
+// judges returns the time at which the reads and conditions of a command are evaluated. From command version 2 on, that is the
+// version which the command will get, and which may be later than Machine.now. An add must not increment a number that has expired
+// by the time of its own version.
 func (m *Machine) judges(cmd *logentry.Command) base.Version {
 	if !cmd.IsNew() {
 		return m.now(cmd)
@@ -21,13 +22,13 @@ func (m *Machine) judges(cmd *logentry.Command) base.Version {
 	return max(m.Next(cmd.Stamp), cmd.Step.At)
 }
 
-// checkSettling reports whether write i of a command can be settled, and notes the sum of an add.
+// checkSettling reports whether write i of a command can be settled. For an add, it also stores the sum in res.
 func (m *Machine) checkSettling(b *storage.Batch, cmd *logentry.Command, i int, at base.Version, res *logentry.Result) (bool, error) {
 	w := &cmd.Writes[i]
-	if w.Kind == base.WriteTouch { // the version tells
+	if w.Kind == base.WriteTouch { // a touch only needs the key to exist
 		return res.Versions[i] != 0, nil
 	}
-	if w.Kind != base.WriteAdd { // a record that cannot be read has to fail the command before anything of it is written
+	if w.Kind != base.WriteAdd { // read it now, so that an unreadable record fails the command before any write
 		_, _, err := m.settle(b, w, at)
 		return err == nil, err
 	}
@@ -53,7 +54,7 @@ func (m *Machine) checkSettling(b *storage.Batch, cmd *logentry.Command, i int, 
 	return end == logentry.SumKnown, nil
 }
 
-// settle returns the put that a write comes to at a version, and the sum of an add.
+// settle returns the put that is equivalent to w at the version at, and the sum if w is an add.
 func (m *Machine) settle(b *storage.Batch, w *base.Write, at base.Version) (base.Write, int64, error) {
 	rec, err := b.Get(m.shard, w.Key)
 	if err != nil {
@@ -65,10 +66,10 @@ func (m *Machine) settle(b *storage.Batch, w *base.Write, at base.Version) (base
 	return w.Settle(&base.Write{Value: rec.Value, ExpiresAt: base.Version(rec.ExpiresAt)})
 }
 
-// settleAll settles the writes of a command that is about to be prepared, and notes in the result when the first item
-// expires that a write has found. A command of version 1 gets no such note: its coordinator may be unable to read it.
+// settleAll settles the writes of a command that is about to be prepared. It also sets res.Until to the earliest expiry among the
+// items that the writes depend on. It skips commands of version 1, whose coordinators may be unable to decode that field.
 func (m *Machine) settleAll(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
-	onlyLocks := cmd.Step.Kind == logentry.StepLockReads // its writes were not checked, and have no results
+	onlyLocks := cmd.Step.Kind == logentry.StepLockReads // the writes of a claim were not checked, and have no results
 	if !cmd.IsNew() || cmd.Site != nil || onlyLocks {
 		return nil
 	}
@@ -93,7 +94,7 @@ func (m *Machine) settleAll(b *storage.Batch, cmd *logentry.Command, res *logent
 			cmd.Writes, settled = slices.Clone(cmd.Writes), true
 			w = &cmd.Writes[i]
 		}
-		if cmd.Shares(w.Key) { // it stays an add, and keeps the expiry of the key for its commit and for readers
+		if cmd.Shares(w.Key) { // a shared add stays an add, and stores the key's expiry for its commit and for readers
 			w.TTL, w.ExpiresAt = 0, expires
 			continue
 		}

@@ -8,12 +8,12 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Transactions with the same anchor may add to a key of another shard at the same time. The key's shard only locks it against
-// everything else and reports its value. The anchor checks the bounds and computes the sums in the order of its log, and each commit
-// brings its sum back. See replication/TRANSACTIONS.md.
+// A shared add lets transactions with the same anchor add to a key on another shard concurrently. The key's shard only locks the
+// key against all other uses, and reports its value. The anchor checks the bounds and computes the sums in the order of its log.
+// Each commit then carries its sum back to the key's shard. See "Shared adds" in replication/TRANSACTIONS.md.
 
-// sharing returns a prepare with only those shared adds that the shard can share, each with the key's current value. The others
-// lock their keys exclusively.
+// sharing returns a prepare whose Shared list has only the adds that the shard can actually share, each with the key's current
+// value. The remaining adds lock their keys exclusively.
 func (m *Machine) sharing(b *storage.Batch, cmd *logentry.Command) (*logentry.Command, error) {
 	if len(cmd.Shared) == 0 {
 		return cmd, nil
@@ -49,8 +49,9 @@ func (m *Machine) sharedNumber(cmd *logentry.Command, w *base.Write, rec storage
 	return number, err == nil
 }
 
-// reportShared puts into the result of a prepare, for each shared add, the version up to which the key's value includes all adds.
-// An add that is missing from it is still prepared, or will be, and so gets at least the version of its prepare.
+// reportShared stores in the result of a prepare, for each shared add, the version up to which the key's value includes all
+// adds. An add that the value lacks is still prepared, or will be prepared later, so it commits at or above the version of its
+// prepare.
 func (m *Machine) reportShared(cmd *logentry.Command, res *logentry.Result) {
 	for i := 0; i < len(cmd.Writes) && len(cmd.Shared) > 0; i++ {
 		if key := cmd.Writes[i].Key; cmd.Shares(key) {
@@ -85,8 +86,8 @@ func (m *Machine) sumShared(cmd *logentry.Command, res *logentry.Result) {
 	}
 }
 
-// commitShared writes the sum of a shared add. Commits arrive in any order and each sum includes the adds before it, so a commit that
-// was overtaken only goes into the history.
+// commitShared writes the sum of a shared add. Commits can arrive in any order, and each sum includes all earlier adds. So if
+// the key already has a later version, the sum goes only into the history.
 func (m *Machine) commitShared(b *storage.Batch, w *base.Write, commit *logentry.Command) error {
 	at := commit.Step.At
 	head, err := b.Head(m.shard, w.Key)
@@ -96,7 +97,7 @@ func (m *Machine) commitShared(b *storage.Batch, w *base.Write, commit *logentry
 	var put base.Write
 	if add := logentry.FindShared(commit.Shared, w.Key); add != nil {
 		put = add.Put(w)
-	} else { // only in a recovery that has lost the verdict, and reports the transaction
+	} else { // only in a recovery that has lost the verdict; the recovery's report lists the transaction
 		unbounded := base.Unbounded(w.Add.Delta)
 		if put, _, err = m.settle(b, &base.Write{Kind: base.WriteAdd, Key: w.Key, Add: &unbounded, ExpiresAt: w.ExpiresAt}, at); err != nil {
 			return err
@@ -111,7 +112,7 @@ func (m *Machine) commitShared(b *storage.Batch, w *base.Write, commit *logentry
 	return nil
 }
 
-// holdsRequest reports whether a prepare locks its request id, to store the result when it commits.
+// holdsRequest reports whether a prepare locks its request ID, in order to store the request's result at the commit.
 func holdsRequest(prepare *logentry.Command) bool { return prepare.Hot && !prepare.Request.IsZero() }
 
 // commitRequest stores the result of a transaction that another shard has decided.

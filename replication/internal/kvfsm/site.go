@@ -18,7 +18,7 @@ type Site struct {
 	// Replayed is the position of the last replay on a fenced shard. Only what had expired by then is swept.
 	Replayed base.Version
 	Lineage  uint32 // from the last promotion of this cluster; 0 if there was none
-	// Only shard 0 has the following.
+	// Only shard 0 has State, which package standby defines, and Clears, the pending range deletions of the last replay.
 	State  []byte
 	Clears []logentry.Clear
 }
@@ -88,7 +88,7 @@ func (m *Machine) refusedBySite(cmd *logentry.Command, res *logentry.Result) boo
 	return true
 }
 
-// accepts is false for the commands of a node that has missed a change of the site's state.
+// accepts reports whether a Site command may be applied. It refuses the commands of a node that has missed a change of the state.
 func (s *Site) accepts(next *logentry.Site) bool {
 	switch {
 	case next.Op == logentry.SiteReplay && !s.Fenced:
@@ -111,7 +111,8 @@ func (s *Site) passesFence(cmd *logentry.Command) bool {
 	return false
 }
 
-// applySite applies the Site section of a command, if it has one. It runs before the writes, which a standby must not record.
+// applySite applies the Site section of a command, if it has one. It must run before the command's writes, because a standby
+// must not record replayed writes in its history.
 func (m *Machine) applySite(b *storage.Batch, cmd *logentry.Command) error {
 	change := cmd.Site
 	if change == nil {
@@ -135,7 +136,7 @@ func (m *Machine) applySite(b *storage.Batch, cmd *logentry.Command) error {
 	case logentry.SiteResume:
 		next.Fenced = false
 	case logentry.SiteOpen:
-		if next.Fenced { // a repetition must not touch the new history
+		if next.Fenced { // a retried command must not reset the new history
 			m.startLineage(b, change)
 		}
 		next.Fenced = false
@@ -146,20 +147,21 @@ func (m *Machine) applySite(b *storage.Batch, cmd *logentry.Command) error {
 	return nil
 }
 
-// replay does all that a SiteReplay needs besides its writes.
+// replay applies the effects of a SiteReplay other than its writes.
 func (m *Machine) replay(b *storage.Batch, cmd *logentry.Command) error {
 	if len(m.history.list()) > 0 {
 		m.replaceWatched(b, nil)
 	}
-	// The original version of a removed key does not tell readers when it arrived here.
+	// Replayed keys keep their original versions, which do not show when they arrived here. So a removal has to raise the delete
+	// watermark to the current clock.
 	if slices.ContainsFunc(cmd.Writes, func(w base.Write) bool { return w.Kind == base.WriteDelete || w.ExpiresAt != 0 }) {
 		m.watermark.removeAny(m.Clock())
 	}
 	return m.requests.apply(b, m.shard, cmd.Site.Records)
 }
 
-// startLineage restarts the retention of request IDs, and the history. Nothing has changed since the fork, so the feed is
-// complete from there.
+// startLineage restarts the history and the retention of request IDs, when a standby is promoted. Nothing has changed since the
+// version at which the new lineage forks, so the feed is complete from that version on.
 func (m *Machine) startLineage(b *storage.Batch, open *logentry.Site) {
 	m.requests.markRestored(b, m.shard)
 	for class := range m.requests.indexes {
@@ -177,7 +179,8 @@ func (m *Machine) replaceWatched(b *storage.Batch, list []WatchedRange) {
 	m.saveWatched(b, list)
 }
 
-// leaveSite makes a restored shard that of an ordinary primary.
+// leaveSite finishes the pending range deletions of a restored shard and deletes its Site record, which makes it an ordinary
+// shard.
 func (m *Machine) leaveSite(b *storage.Batch) {
 	for _, c := range m.Site().Clears {
 		b.DeleteRange(c.Shard, c.Range)
@@ -187,8 +190,8 @@ func (m *Machine) leaveSite(b *storage.Batch) {
 	}
 }
 
-// siteLock returns the prepared transaction that keeps a Site command waiting, or nil. Such commands lock their shards against
-// one another, so that they apply in order.
+// siteLock returns the prepared transaction that blocks a Site command, or nil. Only one such command can be prepared on a shard
+// at a time, so that they apply in order.
 func (l *lockTable) siteLock(cmd *logentry.Command) *txnLocks {
 	if cmd.Site == nil {
 		return nil

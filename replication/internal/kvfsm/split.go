@@ -12,15 +12,15 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Splitter distributes what the state machine of a standalone node with one shard stores beside its records, see storage.SplitPlan.
-// Every shard gets the guards of tables and the watched ranges. Each request goes to its home, and gets a new sequence number there.
-// That takes eight bytes of memory per request.
+// Splitter distributes the state machine's metadata when the single shard of a standalone node is split, see storage.SplitPlan.
+// Every new shard gets the table guards and the watched ranges. Each request moves to its home shard, and gets a new sequence
+// number there. That takes eight bytes of memory per request.
 type Splitter struct {
 	shards int
 	moves  [logentry.RequestClasses]requestMoves
 }
 
-// requestMoves has the new places of the requests of one index.
+// requestMoves maps the requests of one index to their new shards and sequence numbers.
 type requestMoves struct {
 	keys  indexKeys
 	first uint64        // the old sequence number of to[0]
@@ -76,7 +76,8 @@ func NewSplitter(ctx context.Context, store *storage.Store, shards int) (*Splitt
 	return s, nil
 }
 
-// moveOf decodes the entry of a request ID, and returns its move. That is nil if the index no longer has the request.
+// moveOf decodes the entry of a request ID, and returns its element in s.moves. That is nil if the index does not have the
+// request.
 func (s *Splitter) moveOf(key, value []byte) (*logentry.Remembered, *requestMove, error) {
 	entry, err := logentry.DecodeRemembered(value)
 	if err != nil {
@@ -108,7 +109,7 @@ func (s *Splitter) Place(kind storage.Kind, key, value []byte, put putEntry) err
 func (s *Splitter) placeMeta(key, value []byte, put putEntry) error {
 	ofFirst := value
 	switch {
-	case bytes.Equal(key, watchedKey()): // the feed names shards, so it ends, and the archive gets a new base
+	case bytes.Equal(key, watchedKey()): // feed records name their shard, so the feed ends and the archive needs a new base backup
 		list, err := decodeWatched(value)
 		if list = slices.DeleteFunc(list, WatchedRange.isFeed); err != nil || len(list) == 0 {
 			return err

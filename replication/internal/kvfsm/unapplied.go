@@ -67,7 +67,7 @@ func decodeTxns(buf []byte) (prepares []*logentry.Command, commits map[anchoredT
 	return prepares, commits, nil
 }
 
-// UnappliedWrite is a put or delete of a committed transaction that its shard still has prepared.
+// UnappliedWrite is a put or delete of a committed transaction that is still only prepared on its shard.
 type UnappliedWrite struct {
 	base.Write
 	At base.Version

@@ -12,42 +12,47 @@ import (
 )
 
 const (
-	// waitBeforePrecedence is how long a command is refused before others give way to it: longer than most transactions take.
+	// waitBeforePrecedence is how long a command must have been refused before others give way to it. It is longer than most
+	// transactions take.
 	waitBeforePrecedence = 25 * time.Millisecond
-	// precedenceLasts is how long after its last refusal a command is expected to come again.
+	// precedenceLasts is how long after its last refusal a command is still expected to be retried.
 	precedenceLasts = 500 * time.Millisecond
-	// briefPrecedence replaces precedenceLasts for a payment, unless its retries have been slower. A payment may never come again in the same
-	// form: it may share its adds, change its anchor, or wait for its turn behind those that give way to it.
+	// briefPrecedence replaces precedenceLasts for a small transaction, such as a payment, unless its retries have been further
+	// apart. Such a transaction may never return in the same form. It may switch to shared adds, change its anchor, or queue
+	// behind the very transactions that give way to it.
 	briefPrecedence = 60 * time.Millisecond
-	// maxWaiters bounds the keys and ranges that a group remembers commands for.
+	// maxWaiters bounds the keys and ranges for which a group tracks refused commands.
 	maxWaiters = 256
-	// gaveWay is the deadline of a step that has to give way.
+	// gaveWay is the deadline, far in the past, that GiveWay sets on a step to make the replicas refuse it.
 	gaveWay base.Version = 1
 )
 
-// waiters has the commands that were refused lately because of locks. Locks overlap in time, so there may never be a moment without
-// one unless others give way. Of two conflicting commands, the one that has been refused longest goes first; see replication/WAITING.md.
+// waiters tracks the commands that were recently refused because of locks. Locks overlap in time, so such a command could starve
+// unless others give way. Of two conflicting commands, the one that has been refused longest goes first. See "Precedence" in
+// replication/WAITING.md.
 //
-// It is no part of the state: nothing that is applied depends on it, only what the leader puts into the log.
+// The waiters are not part of the replicated state. They affect only what the leader puts into the log, never how an entry is
+// applied.
 type waiters struct {
-	count  atomic.Int64 // of byKeys; saves the lock while nothing waits
+	count  atomic.Int64 // len(byKeys); avoids the lock while nothing waits
 	mu     sync.Mutex   // protects the fields below
 	byKeys map[wanted]waiter
 	tidied time.Time
 }
 
-// waiter stands for the commands that want the same.
+// waiter represents all refused commands that have the same wanted value.
 type waiter struct {
 	wanted
-	behindView  bool          // a View or a claim is in the way
-	deadline    base.Version  // of the oldest transaction among them; 0 within one group
-	size        int           // of the largest among them, see sizeOf
-	first, last time.Time     // of their refusals
-	lasts       time.Duration // how long after the last one others give way
+	behindView  bool          // the blocking locks belong to a View or a claim
+	deadline    base.Version  // of the oldest of these transactions; 0 for commands within one group
+	size        int           // of the largest of these commands, see sizeOf
+	first, last time.Time     // times of the first and the latest refusal
+	lasts       time.Duration // how long after the latest refusal others give way
 }
 
-// GiveWay returns an entry that the leader is about to propose, in which the steps that would keep a command waiting have a deadline
-// in the past. Every replica refuses these, so their coordinators release their other locks and try again. Mostly it returns buf itself.
+// GiveWay rewrites an entry that the leader is about to propose. Each step whose locks would block a command with precedence
+// gets a deadline in the past. Every replica refuses such a step, so its coordinator releases its other locks and retries. If no
+// step has to give way, which is the usual case, GiveWay returns buf itself.
 func (g *GroupMachine) GiveWay(buf []byte) []byte {
 	preceding := g.waiters.preceding()
 	if len(preceding) == 0 {
@@ -69,8 +74,8 @@ func (g *GroupMachine) GiveWay(buf []byte) []byte {
 	return e.Append(make([]byte, 0, len(buf)))
 }
 
-// givesWay reports whether a command conflicts with one that has been refused for longer. Waiters of other shards do not count, although
-// a range of several primaries has their keys: they may wait for the transaction of the command.
+// givesWay reports whether a command conflicts with one that has been refused for longer. Waiters on other shards do not count,
+// even if a range of the command contains their keys, because they may be waiting for the command's own transaction.
 func givesWay(cmd *logentry.Command, shard base.ShardID, preceding map[wanted]waiter) bool {
 	var earliest time.Time
 	for _, w := range preceding {
@@ -90,22 +95,24 @@ func givesWay(cmd *logentry.Command, shard base.ShardID, preceding map[wanted]wa
 	return true
 }
 
-// hinderedBy reports whether a command would take locks that keep the waiter out, and is not exempt from giving way.
+// hinderedBy reports whether a command would take locks that block the waiter, and is not exempt from giving way.
 func (w waiter) hinderedBy(cmd *logentry.Command) bool {
 	switch cmd.Step.Kind {
 	case logentry.StepLockReads:
 		return w.conflictsWith(cmd)
 	case logentry.StepPrepare:
-		// A View lasts so long that transactions would wait for it in vain. The commit of a claim has had its turn. And a younger
-		// transaction may be giving way to this one on another shard.
+		// A prepare is exempt in three cases. The waiter is blocked by a View, which lasts so long that giving way would not
+		// help. Or the prepare commits a claim, and so has already waited. Or the waiter is younger, and may be giving way to it
+		// on another shard.
 		exempt := w.behindView || !cmd.Claim.IsZero() || cmd.Step.Deadline <= w.deadline
 		return !exempt && w.conflictsWith(cmd)
 	}
 	return false
 }
 
-// waits notes the locked keys that a command waits for. oldest is the oldest transaction in its way, on whatever shard. If that is
-// overdue and cannot be ended, the command would hold others up in vain.
+// waits records a refused command as a waiter for each locked key that it needs. oldest is the oldest transaction that blocks
+// it, on any shard. Nothing is recorded if that transaction is overdue or stuck, because others would then give way to a command
+// that cannot proceed anyway.
 func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
 	large := cmd.Step.Kind == logentry.StepLockReads || cmd.LocksRanges() || max(size, len(cmd.Writes)) >= manyWrites
 	holdsUpOtherKeys := large || size > 1
@@ -132,8 +139,9 @@ func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
 	}
 }
 
-// waitsAfterGivingWay notes what a View or a claim that gave way would have waited for. Some write may always wait behind some
-// claim, so it would never be refused for locks, and never get precedence.
+// waitsAfterGivingWay records a View or a claim that has given way as a waiter for the locks that would have blocked it. There
+// may always be some write with precedence, so without this it would never be refused for locks, and would never gain precedence
+// itself.
 func (m *Machine) waitsAfterGivingWay(cmd *logentry.Command) {
 	if cmd.Step.Kind != logentry.StepLockReads || cmd.Step.Deadline != gaveWay {
 		return
@@ -143,14 +151,15 @@ func (m *Machine) waitsAfterGivingWay(cmd *logentry.Command) {
 	}
 }
 
-// stuckAt reports whether the coordinator of a prepare may be gone. Payments on other keys are not to stand still until its deadline.
+// stuckAt reports whether a prepare is so old that its coordinator may be gone. Transactions on other keys must not be stalled
+// until its deadline by giving way to a command that waits for it.
 func (t *txnLocks) stuckAt(now base.Version) bool {
 	return t.cmd.Step.Kind == logentry.StepPrepare && now > t.cmd.Step.At+base.Version(precedenceLasts.Microseconds())
 }
 
 // refused notes a refusal that has just happened.
 func (w *waiters) refused(this waiter) {
-	for _, key := range []*base.Key{&this.keys.Start, &this.keys.End} { // the memory of a command is not ours to keep
+	for _, key := range []*base.Key{&this.keys.Start, &this.keys.End} { // copy the keys, which alias the command's memory
 		*key = base.K(strings.Clone(key.Primary), strings.Clone(key.Secondary))
 	}
 	now := time.Now()
@@ -172,7 +181,7 @@ func (w *waiters) refused(this waiter) {
 	w.count.Store(int64(len(w.byKeys)))
 }
 
-// passed forgets the refusals of a command that no lock is in the way of any more.
+// passed forgets the refusals of a command that is no longer blocked by any lock.
 func (w *waiters) passed(shard base.ShardID, cmd *logentry.Command, size int) {
 	if w.count.Load() == 0 {
 		return
@@ -180,23 +189,23 @@ func (w *waiters) passed(shard base.ShardID, cmd *logentry.Command, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for want := range wants(shard, cmd, size) {
-		if size >= w.byKeys[want].size { // else it is not the one that has waited
+		if size >= w.byKeys[want].size { // a smaller command is not the one that has been waiting
 			delete(w.byKeys, want)
 		}
 	}
-	if now := time.Now(); now.Sub(w.tidied) > precedenceLasts { // only a leader calls preceding
+	if now := time.Now(); now.Sub(w.tidied) > precedenceLasts { // followers must tidy here, because only a leader calls preceding
 		w.tidy(now)
 	}
 	w.count.Store(int64(len(w.byKeys)))
 }
 
-// tidy forgets the commands that have not come again. REQUIRES: mu is held.
+// tidy forgets the commands that were not retried within precedenceLasts. REQUIRES: w.mu is held.
 func (w *waiters) tidy(now time.Time) {
 	maps.DeleteFunc(w.byKeys, func(_ wanted, one waiter) bool { return now.Sub(one.last) > precedenceLasts })
 	w.tidied = now
 }
 
-// preceding returns the waiters that others have to give way to now.
+// preceding returns the waiters that currently have precedence, so that other commands must give way to them.
 func (w *waiters) preceding() (all map[wanted]waiter) {
 	if w.count.Load() == 0 {
 		return nil

@@ -8,21 +8,22 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// manyWrites is the number of keys from which a command cannot count on finding them all free together.
+// manyWrites is the number of keys from which a command is unlikely to find all of them unlocked at the same time.
 const manyWrites = 8
 
-// wanted is what a command needs of a range of keys on one shard. Commands with equal values count as one waiter.
+// wanted is the access to a key range on one shard that a refused command needs. Commands with equal values count as one waiter.
 type wanted struct {
 	shard  base.ShardID
 	keys   base.Range
 	access access
-	// between means that keys reaches from the first key of a large command to its last. It counts only while claims are in the way:
-	// each lasts so long that one of the keys would always have one, and comes again so late that a waiter for its key would be forgotten.
+	// between means that keys spans from the first key of a large command to its last. It is used only while claims block the
+	// command. Claims last so long that one of its keys could always be claimed. And the command meets a claim on any single key
+	// so rarely that a waiter for just that key would be forgotten in between.
 	between bool
 	by      commandClass
 }
 
-// access is a way to use a key. Reads go together, and so do shared adds.
+// access is a way to use a key. Reads are compatible with each other, and so are shared adds.
 type access uint8
 
 const (
@@ -31,14 +32,14 @@ const (
 	toWrite
 )
 
-// commandClass tells apart payments, batches, Views, claims and commands within one group.
+// commandClass distinguishes small transactions, large batches, Views, claims and commands within one group.
 type commandClass struct {
 	step         logentry.StepKind
 	writes, many bool
 }
 
-// wants yields what a command may have to wait for. size is that of sizeOf. The reads of a transaction are left out, since those keys
-// will mostly have changed once their locks are gone.
+// wants yields the accesses for which a command may have to wait. size is the result of sizeOf. The reads of a committing
+// transaction are left out, because those keys will usually have changed by the time their locks are released.
 func wants(shard base.ShardID, cmd *logentry.Command, size int) iter.Seq[wanted] {
 	class := commandClass{cmd.Step.Kind, len(cmd.Writes) > 0, len(cmd.Writes) >= manyWrites}
 	want := func(keys base.Range, a access) wanted { return wanted{shard: shard, keys: keys, access: a, by: class} }
@@ -100,8 +101,8 @@ func spanOf(cmd *logentry.Command, size int) (span base.Range, many bool) {
 	return span, true
 }
 
-// sizeOf returns how many keys a command of a transaction with so many writes needs at the same moment. It is 0 for a step of a
-// transaction on several groups.
+// sizeOf returns how many keys a command needs unlocked at the same moment, given the number of writes in its transaction. It
+// returns 0 for a step of a two-phase commit.
 func sizeOf(cmd *logentry.Command, writes int) int {
 	if cmd.Step.Deadline != 0 {
 		return 0
@@ -109,7 +110,7 @@ func sizeOf(cmd *logentry.Command, writes int) int {
 	return max(writes, 1)
 }
 
-// conflictsWith reports whether the locks of a command would be in the way.
+// conflictsWith reports whether the locks of a command would block the wanted access.
 func (w wanted) conflictsWith(cmd *logentry.Command) bool {
 	switch {
 	case w.access == toRead:
@@ -120,7 +121,8 @@ func (w wanted) conflictsWith(cmd *logentry.Command) bool {
 	return (&txnLocks{cmd: cmd}).touches(w.keys)
 }
 
-// denies reports whether locks are in the way. Shared adds with another anchor do not count for an add, which adopts that anchor.
+// denies reports whether existing locks block the wanted access. An add is not blocked by shared adds with another anchor,
+// because it will adopt that anchor.
 func (l *lockTable) denies(w wanted) bool {
 	if key := w.keys.Start; w.keys == base.OneKey(key) {
 		added, read := w.access != toAdd && len(l.sharers[key]) > 0, w.access != toRead && l.reads(key)

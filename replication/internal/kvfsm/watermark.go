@@ -7,24 +7,24 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// watermark tells a reader that has found a key absent twice whether it may have been there
-// between: that has no version that would tell. It was there only if something has been
-// removed that was written after the first look, so it is enough to know how new the
-// newest is of all that was removed. The removal of older keys, and of those that expire
-// long after they were written, disturbs nobody.
+// watermark lets a reader that has found a key absent twice determine whether the key may have existed in between. An absent key
+// has no version that would show this. The key can have existed only if some key that was written after the first read has since
+// been removed. So it is enough to track the highest version among all removed keys. Removing older keys, or keys that expire
+// long after they were written, does not invalidate any reader.
 type watermark struct {
 	removed atomic.Uint64 // no removed key had a version above this
-	late    [2]lag        // of the present minute or so, and of all before
-	// For questions about one key, removed is split into a mark for removals of unknown keys and marks by the hash of a key.
+	late    [2]lag        // for the current lagPeriod, and for all earlier ones
+	// For queries about one key, removed is split into anyKey, for removals whose keys are unknown, and byKey, by the hash of
+	// the key.
 	anyKey atomic.Uint64
 	byKey  atomic.Pointer[keyMarks] // nil before the first removal
 }
 
-// keyMarks has one mark for all keys with the same hash.
+// keyMarks holds a watermark for each hash bucket of keys.
 type keyMarks struct {
 	seed   maphash.Seed
 	marks  [4096]atomic.Uint64
-	leases atomic.Uint64 // every load removes one, which would soon raise all marks
+	leases atomic.Uint64 // for lease keys: every load removes one, which would soon raise all marks
 }
 
 func (k *keyMarks) of(key base.Key) *atomic.Uint64 {
@@ -34,24 +34,25 @@ func (k *keyMarks) of(key base.Key) *atomic.Uint64 {
 	return &k.marks[maphash.Comparable(k.seed, key)%uint64(len(k.marks))]
 }
 
-// lag is how far, at most, the clock was past the version of a transaction's writes when it
-// was applied, and what the clock was the last time.
+// lag describes late commits. A prepared transaction can be applied when the shard's clock is already past its version, so its
+// keys become visible later than their version suggests. by is the largest such difference, and until is the clock at the latest
+// such commit.
 type lag struct {
 	by, until uint64
-	since     uint64 // when this began to be counted
+	since     uint64 // start of the period that this lag covers
 }
 
-// lagPeriod is after what time, in microseconds, a new lag is begun: then the old one is
-// of no consequence for what was removed since.
+// lagPeriod is the time, in microseconds, after which a new lag is started. The old lag then has no effect on keys that are
+// written later.
 const lagPeriod = 60e6
 
-// open forgets what is not known of a shard that was opened.
+// open initializes the watermark of a shard that was just loaded. Earlier removals are unknown, so it assumes the worst case.
 func (w *watermark) open(clock base.Version) {
 	w.removed.Store(uint64(clock))
 	w.anyKey.Store(uint64(clock))
 }
 
-// lag notes that a transaction's writes got a version when the clock was past it.
+// lag records that a transaction's writes were applied with a version that the clock had already passed.
 func (w *watermark) lag(version, clock base.Version) {
 	now, l := uint64(clock), &w.late[0]
 	if now-l.since > lagPeriod {
@@ -61,7 +62,7 @@ func (w *watermark) lag(version, clock base.Version) {
 	l.by, l.until = max(l.by, now-uint64(version)), now
 }
 
-// remove notes that a key was removed that had a version. A key without a secondary stands for its whole primary.
+// remove records the removal of a key that had the given version. A key without a secondary stands for its whole primary.
 func (w *watermark) remove(key base.Key, version base.Version) {
 	if w.byKey.Load() == nil {
 		w.byKey.Store(&keyMarks{seed: maphash.MakeSeed()})
@@ -81,11 +82,11 @@ func (w *watermark) raise(mark *atomic.Uint64, version base.Version) {
 	w.removed.Store(max(w.removed.Load(), newest))
 }
 
-// DeleteWatermark returns a mark for what is read after the call: what is absent then stays so at
-// least until NewestDeleted, of any replica, is above it.
+// DeleteWatermark returns a mark for the reads that follow the call. A key that they find absent has not been created and
+// removed again as long as NewestDeleted, on any replica, does not exceed the mark.
 func (m *Machine) DeleteWatermark() base.Version { return m.ShownClock() }
 
-// NewestDeleted returns a mark that no key was written after that has been removed.
+// NewestDeleted returns an upper bound for the versions at which the removed keys had been written.
 func (m *Machine) NewestDeleted() base.Version { return base.Version(m.watermark.removed.Load()) }
 
 // NewestDeletedOf is NewestDeleted for one key. The removal of other keys rarely raises it.
