@@ -15,43 +15,43 @@ import (
 )
 
 const (
-	// maxLargeBytes bounds the memory that the large ones among the waiting transactions hold
-	// together, those of more than largeBytes. One that does not fit in waits before its values
-	// are copied. A small one that does not fit into maxSmallBytes is refused.
+	// A transaction counts as large if it exceeds largeBytes. maxLargeBytes bounds the total memory of the large transactions
+	// that are waiting, and maxSmallBytes that of the small ones. A large transaction that does not fit waits before its values
+	// are copied. A small transaction that does not fit is refused.
 	maxLargeBytes = 64 << 20
 	maxSmallBytes = 64 << 20
 	largeBytes    = 4 << 10
-	// minWaitingBytes is room for two of the largest groups of a log.
+	// minWaitingBytes is the lowest memory budget. It has room for two of the largest batches that a log commits at once.
 	minWaitingBytes = 8 << 20
-	// minRetryAfter and maxRetryAfter bound the advice to an overloaded caller.
+	// minRetryAfter and maxRetryAfter bound the RetryAfter that is suggested to a refused caller.
 	minRetryAfter = time.Millisecond
 	maxRetryAfter = 5 * time.Second
-	// minAhead is the least work in the queue for which a transaction is refused because of the
-	// expected wait: less fits in one group, whose time depends on the disk.
+	// minAhead is the minimum queued work (see the function work) at which a transaction can be refused because of its expected
+	// wait. Less work fits into one batch, whose duration depends on the disk rather than on the queue.
 	minAhead = 256
-	// waitMargin is the part of the expected wait, as a divisor, that a caller must have left after
-	// it: a late answer is wasted work, and in an overload waits vary.
+	// waitMargin is a safety margin: a caller's deadline must exceed the expected wait by 1/waitMargin of that wait. A late
+	// response is wasted work, and waits vary under overload.
 	waitMargin = 4
 )
 
-// Admission bounds the transactions that wait in a log, in number and in bytes, and refuses
-// those whose callers would be gone before the answer. It is safe for concurrent use.
+// Admission limits the number and the total size of the transactions that wait in a log. It also refuses transactions that would
+// not be decided before their deadline. It is safe for concurrent use.
 type Admission struct {
 	limit   int64
-	most    int64 // bytes of large transactions, and as many of small ones
+	most    int64 // memory budget for large transactions, and separately for small ones
 	timeout base.CallTimeout
 	waiting atomic.Int64
 	bytes   atomic.Int64
-	large   atomic.Int64 // of these, bytes of large transactions
+	large   atomic.Int64 // the part of bytes that belongs to large transactions
 	refused atomic.Int64
 	pace    pace
 	copied  *semaphore.Weighted // bytes of large transactions whose values are copied
 	pool    sync.Pool           // of *Pending
-	// Waited counts how long transactions waited until the log took them. Measured are those that
-	// come while nothing waits, and about one in 16 others.
+	// Waited measures how long transactions wait until the log takes them. It samples every transaction that arrives while
+	// nothing is waiting, and about one in 16 of the others.
 	Waited base.Timer
-	// Decided is called with the time when the log took one that is measured, before its caller
-	// gets the answer. It may be nil, and is set before the first is let in.
+	// Decided is called for each sampled transaction before its caller gets the result, with the time at which the log took it.
+	// It may be nil, and must be set before the first transaction is admitted.
 	Decided func(shard base.ShardID, taken time.Time)
 }
 
@@ -61,8 +61,8 @@ func NewAdmission(limit int, timeout base.CallTimeout) *Admission {
 	return NewSmallAdmission(limit, maxLargeBytes, timeout)
 }
 
-// NewSmallAdmission is NewAdmission for a node with little memory: of the large transactions that wait, and of the
-// small ones, at most so many bytes are held, if that is less than usual.
+// NewSmallAdmission is NewAdmission with a memory budget, for a node with little memory. The budget applies to large and to small
+// transactions separately, and is clamped between minWaitingBytes and maxLargeBytes.
 func NewSmallAdmission(limit int, most int64, timeout base.CallTimeout) *Admission {
 	most = min(max(most, minWaitingBytes), maxLargeBytes)
 	a := &Admission{limit: int64(limit), most: most, timeout: timeout, pace: pace{began: time.Now()}, copied: semaphore.NewWeighted(most)}
@@ -71,8 +71,8 @@ func NewSmallAdmission(limit int, most int64, timeout base.CallTimeout) *Admissi
 	return a
 }
 
-// Enter admits a transaction and copies its values, or refuses it: if too many wait, or if the
-// expected wait is too long for the deadline of ctx.
+// Enter admits a transaction and copies its values. It refuses the transaction if too many are waiting, or if the expected wait
+// is too long for the deadline of ctx.
 func (a *Admission) Enter(ctx context.Context, txn *logentry.Txn) (*Pending, error) {
 	bytes := txnBytes(txn)
 	n, total := a.enter(bytes)
@@ -100,8 +100,8 @@ func (a *Admission) Reserve(ctx context.Context, txn *logentry.Txn) (release fun
 	return func() { a.copied.Release(held) }, err
 }
 
-// Check returns why a small transaction would be refused now. In an overload its caller is spared the work
-// that comes before Enter, and the node too.
+// Check returns an error if a small transaction would be refused now. Under overload, that saves the work of building a
+// transaction which Enter would only refuse.
 func (a *Admission) Check(ctx context.Context) error {
 	if c := a.crowded(ctx, 0, a.waiting.Load(), a.bytes.Load()); c != nil {
 		return a.Overloaded(c)
@@ -109,8 +109,8 @@ func (a *Admission) Check(ctx context.Context) error {
 	return nil
 }
 
-// crowded returns what is ahead of a transaction if that is too much. waiting and waitingBytes are those
-// in front of it.
+// crowded returns an error if too much work is queued ahead of a transaction of the given size. waiting and waitingBytes are the
+// number and the size of the transactions ahead of it.
 func (a *Admission) crowded(ctx context.Context, bytes, waiting, waitingBytes int64) *overloadError {
 	wait := time.Duration(0)
 	deadline, hurried := ctx.Deadline()
@@ -124,7 +124,7 @@ func (a *Admission) crowded(ctx context.Context, bytes, waiting, waitingBytes in
 	return nil
 }
 
-// admit refuses a transaction or copies its values, of which held bytes count as large.
+// admit refuses a transaction or copies its values. held is the amount that it has acquired from a.copied.
 func (a *Admission) admit(ctx context.Context, txn *logentry.Txn, bytes, waiting, waitingBytes int64) (held int64, _ error) {
 	if c := a.crowded(ctx, bytes, waiting, waitingBytes); c != nil {
 		return 0, a.Overloaded(c)
@@ -143,14 +143,13 @@ func (a *Admission) admit(ctx context.Context, txn *logentry.Txn, bytes, waiting
 	return held, nil
 }
 
-// overloadError says why a transaction is refused. Its text is formatted on demand: in an
-// overload most calls end here.
+// overloadError is the cause of a refusal. Its text is formatted on demand, because under overload most calls fail with it.
 type overloadError struct {
 	writes, bytes int64
 	wait          time.Duration
 }
 
-// Error says what is ahead.
+// Error describes the queued work.
 func (e *overloadError) Error() string {
 	if e.wait == 0 {
 		return fmt.Sprintf("%v: %d writes of %d bytes are waiting", base.ErrOverloaded, e.writes, e.bytes)
@@ -158,7 +157,7 @@ func (e *overloadError) Error() string {
 	return fmt.Sprintf("%v: %d writes of %d bytes are waiting, which will take about %v", base.ErrOverloaded, e.writes, e.bytes, e.wait)
 }
 
-// Unwrap returns the kind of the error.
+// Unwrap returns base.ErrOverloaded.
 func (e *overloadError) Unwrap() error { return base.ErrOverloaded }
 
 // Force admits a transaction that must not be refused.
@@ -177,9 +176,8 @@ func (a *Admission) pending(txn *logentry.Txn, bytes int64) *Pending {
 	return p
 }
 
-// Overloaded counts a refusal and returns its error. RetryAfter is the time for the waiting work and
-// for the retries of callers that were refused before, so retries are spread over time and arrive
-// at the rate of the log.
+// Overloaded counts a refusal and returns its error. The error's RetryAfter allows for the queued work and for the retries of
+// callers that were refused earlier. Retries are thereby spread over time, and arrive at the rate that the log can handle.
 func (a *Admission) Overloaded(cause error) *base.Error {
 	a.refused.Add(1)
 	e := NotApplied(cause)
@@ -188,7 +186,7 @@ func (a *Admission) Overloaded(cause error) *base.Error {
 	return e
 }
 
-// enter counts a transaction, and returns how many wait with it, of how many bytes.
+// enter counts a transaction as waiting. It returns the number and the size of all waiting transactions, including this one.
 func (a *Admission) enter(bytes int64) (waiting, total int64) {
 	if bytes > largeBytes {
 		a.large.Add(bytes)
@@ -198,7 +196,7 @@ func (a *Admission) enter(bytes int64) (waiting, total int64) {
 	return waiting, total
 }
 
-// leave releases a transaction, and reports whether any are left.
+// leave stops counting a transaction as waiting, and reports whether any others still wait.
 func (a *Admission) leave(bytes, held int64) (left bool) {
 	if held > 0 {
 		a.copied.Release(held)
@@ -212,14 +210,14 @@ func (a *Admission) leave(bytes, held int64) (left bool) {
 	return waiting > 0
 }
 
-// InFlight returns how many wait, and how many were refused.
+// InFlight returns how many transactions are waiting, and how many were refused.
 func (a *Admission) InFlight() (waiting, refused int64) {
 	return a.waiting.Load(), a.refused.Load()
 }
 
-// txnBytes is how much memory a waiting transaction counts for.
+// txnBytes estimates the memory that a waiting transaction uses.
 func txnBytes(txn *logentry.Txn) int64 {
-	const perWrite = 64 // beside key and value
+	const perWrite = 64 // overhead in addition to the key and value
 	n := 0
 	for i := range txn.Parts {
 		cmd := &txn.Parts[i].Command

@@ -17,29 +17,29 @@ import (
 type attempt struct {
 	Coordinator
 	txn       *logentry.Txn
-	kind      logentry.StepKind // proposed to the participants; after StepPrepare the anchor decides
+	kind      logentry.StepKind // StepPrepare, after which the anchor decides, or StepLockReads
 	owner     logentry.Owner
-	parts     []participantState // of the parts of txn
-	home      int                // the part whose shard stores the result of the request; the anchor unless there is a plan
-	handovers int                // how often it may still ask again at once, see handoverRetries
+	parts     []participantState // one for each of txn.Parts
+	home      int                // index of the part whose shard stores the request's result; the anchor unless there is a plan
+	handovers int                // remaining immediate retries on a locked shard, see handoverRetries
 	plan      *plan              // nil without hot keys
 	order     logentry.Order     // nil unless the transaction is pipelined
 
-	verdict *logentry.Verdict // of the decision, if it has one
-	retry   *conflict         // set if another attempt at the request has kept this one from recording a refusal
+	verdict *logentry.Verdict // from the anchor's decision; nil without hot keys
+	retry   *conflict         // set if another attempt holds the request ID's lock, so that a refusal could not be recorded
 }
 
 // participantState is the state of a participant, which is a shard with its part of the transaction.
 type participantState uint8
 
 const (
-	open     participantState = iota // to be prepared: for the first time, or again after a conflict
-	refused                          // has no locks; it is not asked again
-	prepared                         // has its locks, or may have them; of the anchor: has decided
+	open     participantState = iota // not prepared yet, or to be prepared again after a lock conflict
+	refused                          // holds no locks, and is not asked again
+	prepared                         // holds its locks, or may hold them; for the anchor: has decided
 )
 
-// run makes one attempt. The transaction has ended unless run returns a conflict; then all its
-// locks are released.
+// run makes one attempt, and calls then once no locks block it. If run returns a conflict, the attempt's locks are released and
+// the transaction must be retried. Otherwise the transaction has ended.
 func (a *attempt) run(ctx context.Context, met *Conflicts, then func(*attempt) error) (*conflict, error) {
 	for {
 		err := a.ask(ctx)
@@ -72,10 +72,10 @@ func (a *attempt) run(ctx context.Context, met *Conflicts, then func(*attempt) e
 	}
 }
 
-// blocked returns the oldest transaction whose locks are in the way; nil if there is none. A
-// transaction keeps its locks while it waits for younger ones, and releases them for an older one
-// (wait-die: Rosenkrantz, Stearns and Lewis, 1978). So there are no deadlocks, and the oldest
-// transaction always proceeds.
+// blocked returns the oldest transaction whose locks block this attempt, or nil if there is none. mayWait reports whether the
+// attempt may keep its locks while it waits. A transaction keeps its locks while it waits for younger ones, and releases them for
+// an older one (wait-die: Rosenkrantz, Stearns and Lewis, 1978). So there are no deadlocks, and the oldest transaction always
+// proceeds.
 func (a *attempt) blocked() (by *conflict, mayWait bool) {
 	mayWait = true
 	for i := range a.txn.Parts {
@@ -96,7 +96,7 @@ func (a *attempt) blocked() (by *conflict, mayWait bool) {
 	return by, mayWait
 }
 
-// ask prepares the open participants, and then, unless one has refused, has the anchor decide.
+// ask prepares the participants that are not prepared yet. If all of them succeed, it asks the anchor to decide.
 func (a *attempt) ask(ctx context.Context) error {
 	if a.kind == logentry.StepLockReads {
 		return a.prepare(ctx, len(a.parts))
@@ -121,14 +121,14 @@ func (a *attempt) ask(ctx context.Context) error {
 		anchor.Status = logentry.StatusConflict
 		return nil
 	}
-	if base.VersionAt(a.Now()) > a.owner.Deadline { // the anchor would refuse, and slow disks take long to say so
+	if base.VersionAt(a.Now()) > a.owner.Deadline { // the anchor would refuse, and with slow disks its response would take long
 		anchor.Status = logentry.StatusExpired
 		return nil
 	}
 	owner := a.owner
 	if until != 0 {
-		// Locks do not keep items that were read from expiring. So the version must be less: it
-		// is at most one more than the clock at the deadline.
+		// Locks do not keep the items that were read from expiring, so the commit version must be below until. That version is at
+		// most one more than the clock at the deadline, hence the deadline until-2.
 		if least >= until {
 			anchor.Status = logentry.StatusConflict
 			return nil
@@ -138,17 +138,17 @@ func (a *attempt) ask(ctx context.Context) error {
 	step := logentry.Step{Kind: logentry.StepDecide, Owner: owner, At: least, Shards: a.shards(), Outcome: a.known(true)}
 	err := a.propose(ctx, a.txn.Anchor, a.mindingExpiry(a.txn.Anchor, step))
 	if anchor.Status == logentry.StatusExpired && owner.Deadline < a.owner.Deadline {
-		anchor.Status = logentry.StatusConflict // not the transaction has expired, but an item that it has read
+		anchor.Status = logentry.StatusConflict // what has expired is an item that was read, not the transaction's own deadline
 	}
 	return err
 }
 
-// checkAnchor has the anchor check its part too, after another participant has refused: a condition may have failed
-// because something has changed that the transaction has read, which then is a conflict. StepRefuse ignores locks, so it could
-// also judge a condition by a value that an acknowledged transaction has replaced.
+// checkAnchor makes the anchor check its own part after another participant has refused. The failed condition may be due to a
+// change in something that the transaction has read, and then the result must be a conflict. StepRefuse cannot do this check. It
+// ignores locks, so it could evaluate a condition against a value that an acknowledged transaction has already replaced.
 func (a *attempt) checkAnchor(ctx context.Context) error {
 	anchor := &a.txn.Parts[a.txn.Anchor]
-	// After the refusal of a guard nothing is recorded, so only this check finds the result of an earlier attempt at the request.
+	// A refusal by a table guard is not recorded, so only this check can find the result of an earlier attempt at the request.
 	findsRequest := a.txn.PartWith(logentry.StatusGuarded) != nil && !a.txn.Request.IsZero()
 	reads := len(anchor.Command.Reads)+len(anchor.Command.Ranges) > 0 || findsRequest
 	if !reads && a.plan == nil && !slices.ContainsFunc(anchor.Command.Writes, mayFail) {
@@ -160,12 +160,12 @@ func (a *attempt) checkAnchor(ctx context.Context) error {
 		}
 	}
 	if !reads && a.plan != nil && !slices.ContainsFunc(anchor.Command.Writes, func(w base.Write) bool { return mayFail(w) && !isUnbounded(w) }) {
-		a.parts[a.txn.Anchor] = refused // unchecked, since the check would lock the hot key for each payment that is declined
+		a.parts[a.txn.Anchor] = refused // skip the check, which would lock the hot key for every declined transaction
 		return nil
 	}
 	err := a.propose(ctx, a.txn.Anchor, logentry.Step{Kind: a.kind, Owner: a.owner})
 	if !reads && IsNotApplied(err) && errors.Is(err, base.ErrNoSpace) {
-		a.parts[a.txn.Anchor] = refused // unchecked; record needs no space, and finds the result of a repeated request
+		a.parts[a.txn.Anchor] = refused // skip the check; attempt.record needs no space, and finds the result of a retried request
 		return nil
 	}
 	return undecided(err)
@@ -174,8 +174,9 @@ func (a *attempt) checkAnchor(ctx context.Context) error {
 // mayFail reports whether the stored item can be a reason to refuse a write.
 func mayFail(w base.Write) bool { return w.Cond.Kind != base.CondNone || !w.Settled() }
 
-// known returns the result that the anchor stores for a request, without what the anchor adds: the
-// results of its own writes, unless it has checked them before, and, if applied, the version of the puts.
+// known returns the request's result as far as the coordinator has collected it from the participants. The anchor completes and
+// stores it. The anchor adds the results of its own writes, unless it has checked them before, and if applied is set, the version
+// of the puts.
 func (a *attempt) known(applied bool) (res logentry.Result) {
 	if a.txn.Request.IsZero() && a.plan == nil {
 		return res
@@ -206,7 +207,7 @@ func (a *attempt) known(applied bool) (res logentry.Result) {
 	return res
 }
 
-// conclude ends an attempt without conflicts: it is decided, or a condition has failed.
+// conclude finishes an attempt that no locks block. The anchor has decided it, or one of its checks has failed.
 func (a *attempt) conclude(ctx context.Context) error {
 	res := &a.txn.Result
 	res.Reset()
@@ -216,7 +217,7 @@ func (a *attempt) conclude(ctx context.Context) error {
 	}
 	for i := range a.txn.Parts {
 		switch status := a.txn.Parts[i].Result.Status; status {
-		case logentry.StatusLocked, logentry.StatusExpired: // then another participant has reported a conflict
+		case logentry.StatusLocked, logentry.StatusExpired: // possible here only if another participant has reported a conflict
 		default:
 			res.Status = max(res.Status, status)
 		}
@@ -232,7 +233,7 @@ func (a *attempt) conclude(ctx context.Context) error {
 	return nil
 }
 
-// commit has the participants apply the decided transaction.
+// commit sets the result of a decided transaction, and makes the participants apply it in the background.
 func (a *attempt) commit(ctx context.Context) {
 	version := a.txn.Parts[a.txn.Anchor].Result.Version
 	for i := range a.txn.Parts {
@@ -250,8 +251,8 @@ func (a *attempt) commit(ctx context.Context) {
 	a.Background(ctx, func(ctx context.Context) { a.commitAll(ctx, d, a.owner.Anchor, touches) })
 }
 
-// refuse ends a transaction with a failed condition. The anchor checks its own conditions, unless it
-// has done so, and stores the result for repetitions of the request.
+// refuse ends a transaction with a failed condition. The anchor checks its own conditions, unless it has already done so, and the
+// result is stored for retries of the request.
 func (a *attempt) refuse(ctx context.Context) error {
 	home, request := &a.txn.Parts[a.home].Result, !a.txn.Request.IsZero()
 	step := logentry.Step{Kind: logentry.StepRefuse, Owner: a.owner, Outcome: a.known(false)}
@@ -280,8 +281,8 @@ func (a *attempt) refuse(ctx context.Context) error {
 	return nil
 }
 
-// record has the home shard store the result of a request, without its part: checked again, the same
-// condition might hold by now.
+// record stores the refusal of a request on its home shard. The command omits that shard's writes, because a condition that has
+// failed might hold if it were checked again.
 func (a *attempt) record(ctx context.Context, step logentry.Step) error {
 	one := &logentry.Txn{
 		Request: a.txn.Request, Digest: a.txn.Digest, Home: a.txn.Home,
@@ -294,13 +295,13 @@ func (a *attempt) record(ctx context.Context, step logentry.Step) error {
 	return err
 }
 
-// over reports whether an earlier attempt has decided the request.
+// over reports whether a shard's result shows that the request ID was already decided.
 func (a *attempt) over(anchor *logentry.Result) bool {
 	return anchor.Replayed || anchor.Status == logentry.StatusReused
 }
 
-// prepare has the open participants but one check their parts and lock the keys. After an error the
-// transaction will never be applied.
+// prepare makes the unprepared participants check their parts and lock their keys, except for the part with the index but. After
+// an error, the transaction will never be applied.
 func (a *attempt) prepare(ctx context.Context, but int) error {
 	var all errgroup.Group
 	for i := range a.txn.Parts {
@@ -312,12 +313,13 @@ func (a *attempt) prepare(ctx context.Context, but int) error {
 	return undecided(all.Wait())
 }
 
-// undecided returns the error of a transaction whose prepare has ended with err. Whatever became of that, there is no decision.
+// undecided converts the error of a prepare into the error of its transaction. Even if the outcome of the prepare is unknown, no
+// decision was sent, so the transaction is not applied.
 func undecided(err error) error {
 	if err == nil || IsNotApplied(err) {
 		return err
 	}
-	// There may be locks; they are released, or expire. Only the outcome of the prepare is unknown, so the message omits that.
+	// Any locks that were taken are released or expire. The message omits the unknown outcome, which concerns only the prepare.
 	for errors.Is(err, base.ErrIndeterminate) {
 		err = base.CauseOf(err)
 	}
@@ -328,7 +330,7 @@ func undecided(err error) error {
 	return NotApplied(silent)
 }
 
-// mindingExpiry marks the step for a participant whose writes depend on items that may expire, see logentry.NoExpiry.
+// mindingExpiry marks the step for participant i if its writes depend on items that may expire. See logentry.NoExpiry.
 func (a *attempt) mindingExpiry(i int, step logentry.Step) logentry.Step {
 	if a.FormatRaised() && slices.ContainsFunc(a.txn.Parts[i].Command.Writes, findsItem) {
 		step.Outcome.Until = logentry.NoExpiry
@@ -352,7 +354,7 @@ func (a *attempt) propose(ctx context.Context, i int, step logentry.Step) error 
 		one.Order = a.order
 	}
 	if i == a.home && step.Kind != logentry.StepLockReads && !a.txn.Request.IsZero() {
-		// A prepare too finds the result of a repeated request before any lock.
+		// A prepare also carries the ID, so that a retry finds the stored result before it can be blocked by a lock.
 		one.Request, one.Digest, one.Home = a.txn.Request, a.txn.Digest, a.txn.Home
 		if step.Kind != logentry.StepPrepare {
 			one.Parts[0].Command.Positions = part.Positions
@@ -382,7 +384,7 @@ func (a *attempt) propose(ctx context.Context, i int, step logentry.Step) error 
 	return nil
 }
 
-// abort releases the locks, and returns when they are released: the next attempt would find them.
+// abort releases the attempt's locks, and waits until they are released, because they would block the next attempt.
 func (a *attempt) abort(ctx context.Context) {
 	select {
 	case <-a.startAbort(ctx):
@@ -390,8 +392,8 @@ func (a *attempt) abort(ctx context.Context) {
 	}
 }
 
-// startAbort is abort that does not wait. done is closed when the locks are released, or when
-// the log is being closed.
+// startAbort starts to release the attempt's locks, without waiting. done is closed once they are released, or if the log is
+// closing.
 func (a *attempt) startAbort(ctx context.Context) (done <-chan struct{}) {
 	over := make(chan struct{})
 	var shards []base.ShardID // the caller may reuse txn soon
@@ -409,7 +411,7 @@ func (a *attempt) startAbort(ctx context.Context) (done <-chan struct{}) {
 				return err
 			})
 		}
-		_ = all.Wait() // locks that are left expire
+		_ = all.Wait() // locks that could not be released expire
 	}
 	if len(shards) == 0 || !a.Background(ctx, drop) {
 		close(over)

@@ -7,14 +7,14 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// Claim has other writes wait while an Update that keeps meeting conflicts runs its function, for at most LockTimeout. A claim only
-// saves attempts: the commit checks its reads as without one. A nil *Claim is no claim.
+// Claim reserves the keys of an Update that keeps conflicting. Other writes to them wait while its function runs, for at most
+// LockTimeout. A claim only saves attempts: the commit validates its reads as usual. A nil *Claim means no claim.
 type Claim struct {
-	Locks   *ReadLocks // nil if the log has no locks
+	Locks   *ReadLocks // nil on a standalone node, whose log enforces claims without locks
 	release func()
 }
 
-// NewClaim returns a claim that release ends.
+// NewClaim returns a claim that calls release, at most once, when it ends.
 func NewClaim(release func()) *Claim { return &Claim{release: sync.OnceFunc(release)} }
 
 // Claim returns the locks as a claim.
@@ -24,7 +24,8 @@ func (l *ReadLocks) Claim(ctx context.Context) *Claim {
 	return c
 }
 
-// HandTo has a transaction take the place of the claim.
+// HandTo passes the claim to the transaction that commits the run. Each shard then releases the claim as it applies that
+// transaction.
 func (c *Claim) HandTo(txn *logentry.Txn) {
 	if c == nil {
 		return
@@ -38,7 +39,7 @@ func (c *Claim) HandTo(txn *logentry.Txn) {
 	}
 }
 
-// Release ends the claim. It may be called again.
+// Release ends the claim. It is idempotent.
 func (c *Claim) Release() {
 	if c != nil {
 		c.release()

@@ -12,29 +12,30 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// LockTimeout is how long a transaction may keep its locks before others may end it.
+// LockTimeout is how long a transaction may keep its locks before other nodes may abort it.
 const LockTimeout = 5 * time.Second
 
-// On slow disks, a transaction gets the time of lockCommits commits if that is longer than LockTimeout, up to maxLockTimeout. Its
-// prepare and its decision may each wait for an earlier entry.
+// On slow disks, a transaction's timeout is lockCommits times the commit time, if that is longer than LockTimeout, up to
+// maxLockTimeout. Its prepare and its decision each need a commit, and each may have to wait for an earlier one.
 const (
 	lockCommits    = 4
 	maxLockTimeout = 25 * time.Second
 )
 
-// lockTimePerWrite is the time that a transaction gets for each of its writes, if that is longer than LockTimeout in all. That takes more
-// than base.HardMaxBatchOps writes, which only a bulk transaction has.
+// lockTimePerWrite extends the timeout of a transaction with very many writes. The total exceeds LockTimeout only above
+// base.HardMaxBatchOps writes, which only a bulk transaction can have.
 const lockTimePerWrite = LockTimeout / base.HardMaxBatchOps
 
-// ReadLockTimeout is the LockTimeout of LockReads. The earlier deadline makes a View older than transactions that begin at the
-// same time: the View has run in vain before.
+// ReadLockTimeout is the LockTimeout of a View's read locks. Age is measured by the deadline, so the earlier deadline lets a
+// View win against transactions that begin at the same time. The View deserves that, because it has already failed several
+// times.
 const ReadLockTimeout = LockTimeout / 2
 
 // Shards is how a coordinator reaches the shards. Its methods may be called
 // concurrently.
 type Shards interface {
-	// Decide proposes the command of txn, which has one shard, and returns when it is applied. Its
-	// errors say whether the command may have been applied.
+	// Decide proposes the command of txn, which has one shard, and returns once it is applied. An error says whether the command
+	// may have been applied.
 	Decide(ctx context.Context, txn *logentry.Txn) error
 	// Now is the clock of this node.
 	Now() time.Time
@@ -42,17 +43,18 @@ type Shards interface {
 	Clock(shard base.ShardID) base.Version
 	// FormatRaised reports whether all nodes can read commands and results of version 2.
 	FormatRaised() bool
-	// HotFormatRaised reports whether all nodes can read commands of version 4. WantHotFormat starts to find out, without waiting.
+	// HotFormatRaised reports whether all nodes can read commands of version 4, which hot keys need. WantHotFormat tries to raise
+	// the cluster's format accordingly, in the background.
 	HotFormatRaised() bool
 	WantHotFormat()
-	// WaitReleased waits for a moment until a transaction has released its locks on a shard.
-	// It is false if it has not, or if this node has no replica.
+	// WaitReleased waits briefly for a transaction to release its locks on a shard. It returns false if the locks are still held,
+	// or if this node has no replica.
 	WaitReleased(ctx context.Context, shard base.ShardID, by logentry.Owner) bool
-	// Outcome reads the commit record of a transaction from its anchor. It is nil if the transaction
-	// is not committed, or if the record was dropped, as all participants have committed.
+	// Outcome reads the commit record of a transaction from its anchor. It returns nil if the transaction has not committed, or if
+	// the record was dropped because all participants have committed.
 	Outcome(ctx context.Context, by logentry.Owner) (*kvfsm.CommitRecord, error)
-	// Background runs fn after the caller was answered, or before if there is too much of
-	// that. It is false if fn is not run, since the log is being closed.
+	// Background runs fn on another goroutine, or synchronously if too much background work is running. It returns false, without
+	// running fn, if the log is closing.
 	Background(ctx context.Context, fn func(context.Context)) bool
 	// Committed says that the anchor may drop the commit record of a transaction.
 	Committed(anchor base.ShardID, txn base.RequestID)
@@ -62,11 +64,11 @@ type Shards interface {
 // concurrently.
 type Coordinator struct {
 	Shards
-	// CallTimeout bounds how long a call without a deadline meets conflicts.
+	// CallTimeout bounds how long a call without a deadline retries after conflicts.
 	CallTimeout base.CallTimeout
-	// Holding has the results of LockReads until they are released.
+	// Holding tracks the results of LockReads until they are released.
 	Holding *Holding
-	// Hot chooses the anchors of transactions with hot keys. If it is nil, each keeps its own.
+	// Hot chooses the anchors of transactions with hot keys. If it is nil, every transaction keeps its default anchor.
 	Hot *HotKeys
 	// Turns queues the transactions that keep conflicting. If it is nil, they only retry.
 	Turns *Turns
@@ -79,8 +81,8 @@ func (c Coordinator) Apply(ctx context.Context, txn *logentry.Txn) error {
 	return c.gather(ctx, txn, logentry.StepPrepare, func(a *attempt) error { return a.conclude(ctx) })
 }
 
-// gather locks the keys of a transaction on all its shards, and then calls then. It retries
-// until there is no conflict.
+// gather runs attempts until one has locked the transaction's keys on all shards without a conflict, and passes that attempt to
+// then.
 func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentry.StepKind, then func(*attempt) error) error {
 	deadline := base.Version(0)
 	met := Conflicts{Unclaim: txn.Unclaim, Order: txn.Order}
@@ -133,8 +135,8 @@ func (c Coordinator) needsTurn(txn *logentry.Txn, met *Conflicts) bool {
 	return met.count >= ConflictsBeforeTurn || c.Turns.Contended(txn, nil)
 }
 
-// outlivedItsItem reports whether writes to one shard, with an adopted anchor, were refused because an item expired between the prepare and
-// the decision. Their caller has read nothing, and does not expect a conflict.
+// outlivedItsItem reports whether a write-only transaction on one shard, which used an adopted anchor, was refused because an item
+// expired between the prepare and the decision. Its caller has read nothing and does not expect a conflict, so gather retries it.
 func outlivedItsItem(txn *logentry.Txn) bool {
 	cmd := &txn.Parts[0].Command
 	return txn.Result.Status == logentry.StatusConflict && len(txn.Parts) == 1 && len(cmd.Reads)+len(cmd.Ranges) == 0
@@ -146,17 +148,18 @@ func (c Coordinator) lockTimeout(txn *logentry.Txn, kind logentry.StepKind) time
 	for i := 0; c.CommitTime != nil && i < len(txn.Parts); i++ {
 		timeout = max(timeout, min(lockCommits*c.CommitTime(txn.Parts[i].Shard), maxLockTimeout))
 	}
-	if kind == logentry.StepLockReads && txn.Writes() == 0 { // a claim that was older than each transaction would starve large ones
+	if kind == logentry.StepLockReads && txn.Writes() == 0 { // not for a claim, which would then outrank all transactions and starve large ones
 		return timeout / (LockTimeout / ReadLockTimeout)
 	}
 	return timeout
 }
 
-// deadline returns when others may end an attempt that begins now. A transaction
-// keeps that of its attempt before, and with it its age, while half of its time is
-// left. The shards judge deadlines by their own clocks, which are ahead of this
-// node's if another node wrote to them whose clock is: as far as this node has seen.
-// A shard that is further ahead refuses the prepare and says where its clock is.
+// deadline returns the time after which other nodes may abort an attempt that begins now. before is the deadline of the previous
+// attempt. The transaction keeps that deadline, and with it its age, while at least half of the timeout is left.
+//
+// Shards compare deadlines with their own clocks, which are ahead of this node's if a node with a fast clock has written to
+// them. The timeout therefore counts from the latest clock that this node has seen. A shard that is even further ahead refuses
+// the prepare and reports its clock.
 func (c Coordinator) deadline(txn *logentry.Txn, timeout time.Duration, before base.Version) base.Version {
 	now := base.VersionAt(c.Now())
 	for i := range txn.Parts {
@@ -168,25 +171,25 @@ func (c Coordinator) deadline(txn *logentry.Txn, timeout time.Duration, before b
 	return now + base.Version(timeout.Microseconds())
 }
 
-// conflict is why an attempt had to end: a transaction that has locked a key of a shard, or, if by is zero, a
-// deadline that has passed.
+// conflict is the reason why an attempt has to be retried: the transaction by holds a lock on shard. If by is zero, the attempt's
+// deadline has passed.
 type conflict struct {
 	shard base.ShardID
 	by    logentry.Owner
 }
 
-// Conflicts are those that one call has met. The zero value has none.
+// Conflicts tracks the lock conflicts that one call has encountered. The zero value is ready for use.
 type Conflicts struct {
 	Unclaim func()         // see logentry.Txn
-	Order   logentry.Order // as above
+	Order   logentry.Order // see logentry.Txn
 	count   int
-	shared  int // those with shared locks, since the last adoption
+	shared  int // conflicts with shared adds since the call last adopted an anchor
 	first   time.Time
 }
 
-// ResolveConflict handles a transaction that has locked a key of a shard: it waits until the lock is
-// released, commits a transaction that is decided, or ends one that is past its deadline. Without an owner it
-// only waits.
+// ResolveConflict deals with the transaction by, which holds a conflicting lock on a shard. It waits for the lock to be
+// released, commits that transaction if it is decided, or aborts it if its deadline has passed. If by is zero, ResolveConflict
+// only backs off.
 func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by logentry.Owner, met *Conflicts) error {
 	if met.count++; met.count == 1 {
 		met.first = time.Now()
@@ -205,7 +208,7 @@ func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by
 			return nil
 		}
 		pending, err := c.ResolveLock(ctx, shard, by)
-		if err != nil { // of another transaction: whether that was applied is not said
+		if err != nil { // not wrapped, because its outcome refers to the other transaction
 			return NotApplied(fmt.Errorf("%w: blocked by another transaction: %v", base.ErrUnavailable, err))
 		}
 		if !pending {
@@ -215,8 +218,8 @@ func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by
 	return Backoff(ctx, met.count)
 }
 
-// ResolveLock reads the outcome of a transaction from its anchor, and has the shard commit or abort
-// accordingly. The transaction is pending if it may still be decided.
+// ResolveLock reads the outcome of a transaction from its anchor, and commits or aborts it on the shard accordingly. pending is
+// true if the transaction may still be decided.
 func (c Coordinator) ResolveLock(ctx context.Context, shard base.ShardID, by logentry.Owner) (pending bool, err error) {
 	d, err := c.Outcome(ctx, by)
 	if err != nil {
@@ -238,7 +241,7 @@ func (c Coordinator) ResolveLock(ctx context.Context, shard base.ShardID, by log
 	case logentry.StatusExpired:
 		_, err = c.Step(ctx, shard, logentry.Step{Kind: logentry.StepAbort, Owner: by})
 		return false, err
-	case logentry.StatusApplied: // the decision came first, and only its record has the verdict
+	case logentry.StatusApplied: // the decision came before the expiry; its commit record has the verdict
 		if d, err = c.Outcome(ctx, by); d != nil && err == nil {
 			err = c.commitOn(ctx, shard, by, d, base.MaxTouches)
 		}
@@ -247,18 +250,19 @@ func (c Coordinator) ResolveLock(ctx context.Context, shard base.ShardID, by log
 	return true, nil
 }
 
-// commitOn has a participant commit a decided transaction with at most so many touches.
+// commitOn commits a decided transaction on one participant. touches is an upper bound for the number of its touches, which
+// rewrite a stored value to change its expiry. See base.MaxTouches.
 func (c Coordinator) commitOn(ctx context.Context, shard base.ShardID, by logentry.Owner, d *kvfsm.CommitRecord, touches int) error {
 	return c.Decide(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: shard, Command: logentry.Commit(by, d.At, d.Verdict)}}, Prepared: touches})
 }
 
-// Commit has all participants commit a decided transaction, and then the anchor drop its commit
-// record. The record stays if a participant fails; Commit has to be called again.
+// Commit commits a decided transaction on all participants, and then lets the anchor drop the commit record. If a participant
+// fails, the record stays, and Commit has to be called again.
 func (c Coordinator) Commit(ctx context.Context, d *kvfsm.CommitRecord, anchor base.ShardID) {
 	c.commitAll(ctx, d, anchor, base.MaxTouches)
 }
 
-// commitAll is Commit for a transaction with at most so many touches.
+// commitAll is Commit with an upper bound for the transaction's touches, see commitOn.
 func (c Coordinator) commitAll(ctx context.Context, d *kvfsm.CommitRecord, anchor base.ShardID, touches int) {
 	var all errgroup.Group
 	owner := logentry.Owner{Txn: d.Txn, Anchor: anchor}
@@ -272,11 +276,11 @@ func (c Coordinator) commitAll(ctx context.Context, d *kvfsm.CommitRecord, ancho
 	}
 }
 
-// Step proposes a step of a transaction that has no command.
+// Step proposes a command that consists only of a step, without reads or writes.
 func (c Coordinator) Step(ctx context.Context, shard base.ShardID, s logentry.Step) (*logentry.Result, error) {
 	touches := 0
 	if s.Kind == logentry.StepCommit {
-		touches = base.MaxTouches // what the transaction has prepared is not known
+		touches = base.MaxTouches // assume the worst, since the prepared writes are unknown here
 	}
 	one := &logentry.Txn{Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{Step: s}}}, Prepared: touches}
 	err := c.Decide(ctx, one)

@@ -10,23 +10,23 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// keptArenaBytes is the largest arena that a reused Draft keeps.
+// keptArenaBytes is the largest buffer for copied values (logentry.Txn.Arena) with which a Draft is still reused.
 const keptArenaBytes = 64 << 10
 
-// Draft makes a Txn of the writes of a caller, and reuses the memory of earlier drafts. Admission copies
-// the values, since the log may hold them for longer than the caller waits.
+// Draft builds a Txn from the writes of a caller, and can be reused to save allocations. It borrows the values. Admission copies
+// them, because the log may still hold them after the caller has given up.
 type Draft struct {
 	Txn    logentry.Txn
 	writes []base.Write // sorted by shard
-	// positions has where each of writes stands among the caller's; it and
-	// the next two are scratch space for several shards.
+	// positions has, for each element of writes, its index in the caller's batch. positions, shards and starts are scratch space
+	// for Many.
 	positions []int
 	shards    []base.ShardID
 	starts    []int
 }
 
-// Begin starts a transaction with a request id, which may be zero. One of One, Many and
-// Together comes next.
+// Begin starts a transaction with a request ID, which may be zero. The caller must then call exactly one of One, Many and
+// Together.
 func (d *Draft) Begin(id base.RequestID) {
 	d.Txn.Request, d.Txn.Digest, d.Txn.Anchor, d.Txn.Borrowed = id, 0, 0, true
 	d.Txn.Result.Status, d.Txn.Result.Version = 0, 0 // see Txn.Outcome
@@ -50,7 +50,8 @@ func (d *Draft) One(w *base.Write, id base.ShardID) {
 	d.sign(d.writes)
 }
 
-// sign sets the digest by which a repeated request is told from another one with the same id, and the request's home.
+// sign sets the request's digest and home. The digest distinguishes a retry from a different request with the same ID. The home
+// is the hash that selects the shard which stores the result.
 func (d *Draft) sign(writes []base.Write) {
 	if !d.Txn.Request.IsZero() {
 		d.Txn.Digest = logentry.Digest(writes)
@@ -58,7 +59,8 @@ func (d *Draft) sign(writes []base.Write) {
 	}
 }
 
-// leastKey returns the key whose shard remembers a request. A repetition may have the writes in another order.
+// leastKey returns the smallest key, whose shard remembers the request. A retry finds the same shard even if it reorders the
+// writes.
 func leastKey(writes []base.Write) base.Key {
 	least := &writes[0].Key
 	for i := range writes {
@@ -106,7 +108,7 @@ func (d *Draft) Together(writes []base.Write, id base.ShardID) {
 	d.Txn.Parts = append(d.Txn.Parts[:0], logentry.Part{Shard: id, Command: logentry.Command{Writes: d.writes}})
 }
 
-// split makes one part for each shard; starts has where each shard ends.
+// split creates one part for each shard that has writes. d.starts must hold the index at which each shard's writes end.
 func (d *Draft) split(shards int) {
 	parts := d.Txn.Parts[:0]
 	from := 0
@@ -116,7 +118,7 @@ func (d *Draft) split(shards int) {
 			continue
 		}
 		if len(parts) < cap(parts) {
-			parts = parts[:len(parts)+1] // keeps the memory of its result
+			parts = parts[:len(parts)+1] // reuses the memory of the old part's result
 		} else {
 			parts = append(parts, logentry.Part{})
 		}
@@ -129,7 +131,7 @@ func (d *Draft) split(shards int) {
 }
 
 func (d *Draft) partOf(id base.ShardID) int {
-	for i := range d.Txn.Parts { // without copying them
+	for i := range d.Txn.Parts { // by index, because parts are large to copy
 		if d.Txn.Parts[i].Shard == id {
 			return i
 		}

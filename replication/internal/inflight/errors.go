@@ -8,7 +8,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// IsNotApplied reports whether an error says that what was proposed is in no log.
+// IsNotApplied reports whether an error guarantees that the proposed transaction had no effect.
 func IsNotApplied(err error) bool {
 	var e *base.Error
 	return errors.As(err, &e) && e.Outcome == base.OutcomeNotApplied
@@ -24,7 +24,7 @@ func Indeterminate(cause error) *base.Error {
 	return &base.Error{Outcome: base.OutcomeUnknown, Err: base.OfKind(base.ErrIndeterminate, cause)}
 }
 
-// OrFenced returns the error of a proposal, which is base.ErrStandby if a fenced shard has refused it.
+// OrFenced returns the error of a proposal: err, or base.ErrStandby if a fenced shard has refused the transaction.
 func OrFenced(txn *logentry.Txn, err error) error {
 	if err == nil && txn.Result.Status == logentry.StatusFenced {
 		return NotApplied(base.ErrStandby)
@@ -32,7 +32,8 @@ func OrFenced(txn *logentry.Txn, err error) error {
 	return err
 }
 
-// Refusal turns the result of a refused transaction into an error.
+// Refusal converts the result of a refused transaction into an error, and returns nil if it was applied. at returns the write
+// with a given index.
 func Refusal(res *logentry.Result, at func(int) *base.Write) error {
 	switch res.Status {
 	case logentry.StatusApplied:
@@ -54,13 +55,14 @@ func Refusal(res *logentry.Result, at func(int) *base.Write) error {
 	}
 }
 
-// Mismatch says what a condition found.
+// Mismatch returns the error of a write whose condition failed on the version have.
 func Mismatch(w *base.Write, have base.Version) error {
 	return &base.VersionError{Key: w.Key, Want: w.Cond.Want(), Have: have}
 }
 
-// Results returns what became of each write of a batch. If the batch was refused, with err, the writes whose own
-// condition failed say so, and the others name the reason of the whole. An add out of bounds gets the number as it is.
+// Results returns the result of each write in a batch. If the batch was refused with err, each write whose own condition failed
+// gets its own error, and the other writes get an error that wraps err. The Sum of an add that was out of bounds is the
+// unchanged number.
 func Results(res *logentry.Result, writes []base.Write, err error) []base.Result {
 	results := make([]base.Result, len(writes))
 	for i := range writes {

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// gcInterval is how long a record waits for others of its anchor.
+	// gcInterval is how long commit records are collected before they are deleted together.
 	gcInterval = 250 * time.Millisecond
-	// maxGarbage is how many records may wait. The periodic sweep of the anchor finds the others.
+	// maxGarbage bounds the records that wait for deletion. Further records are left to the periodic sweep of their anchor.
 	maxGarbage = 1 << 14
 )
 
@@ -29,13 +29,13 @@ type RecordGC struct {
 	running bool
 }
 
-// NewRecordGC returns a RecordGC that runs as one of the tasks. If propose fails, the sweep of the
-// anchor finds the records again.
+// NewRecordGC returns a RecordGC whose goroutine belongs to tasks. propose deletes records from an anchor. If it fails, the
+// periodic sweep of the anchor finds the records again.
 func NewRecordGC(tasks *Tasks, propose func(ctx context.Context, anchor base.ShardID, txns []base.RequestID) error) *RecordGC {
 	return &RecordGC{tasks: tasks, propose: propose, stopWaiting: make(chan struct{}), garbage: make(map[base.ShardID][]base.RequestID)}
 }
 
-// Add has the record of a transaction deleted soon.
+// Add schedules the deletion of a transaction's commit record.
 func (g *RecordGC) Add(anchor base.ShardID, txn base.RequestID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -47,15 +47,15 @@ func (g *RecordGC) Add(anchor base.ShardID, txn base.RequestID) {
 	g.running = g.running || g.tasks.Spawn(g.run)
 }
 
-// StopWaiting has records deleted at once from now on. It must be called once, before the tasks
-// are closed.
+// StopWaiting makes all further deletions start immediately. It must be called once, before the tasks are closed.
 func (g *RecordGC) StopWaiting() { close(g.stopWaiting) }
 
 // run deletes records until there are none.
 func (g *RecordGC) run() {
 	timer := time.NewTimer(gcInterval)
 	defer timer.Stop()
-	// An anchor without a majority must not hold up the others. It commits nothing new, so few proposals wait for it.
+	// Proposals run concurrently, so that an anchor without a quorum does not hold up the others. Such an anchor commits no new
+	// transactions, so only few proposals pile up for it.
 	var proposals sync.WaitGroup
 	defer proposals.Wait()
 	for {
@@ -74,7 +74,7 @@ func (g *RecordGC) run() {
 	}
 }
 
-// take returns the records that wait, by anchor; nil ends the task.
+// take removes and returns the waiting records, by anchor. If there are none, it returns nil, and run must exit.
 func (g *RecordGC) take() map[base.ShardID][]base.RequestID {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -7,15 +7,15 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// conflictsBeforeAdoption is how often a call meets shared locks before it adopts their anchor. The first conflict may be with
-// the last transactions of a period.
+// conflictsBeforeAdoption is how often a call must be blocked by shared adds before it adopts their anchor, so that it can share
+// the key with them. One conflict is not enough, because it may be with the last transactions of the previous adoptionPeriod.
 const conflictsBeforeAdoption = 2
 
-// conflictsBeforeYielding replaces it for a call whose own anchor is the lower one. With a similar number, two sets of nodes can keep
-// exchanging their anchors instead of agreeing on one.
+// conflictsBeforeYielding replaces conflictsBeforeAdoption for a call whose own anchor has the lower shard ID. If the two
+// numbers were similar, two sets of nodes could keep swapping their anchors instead of agreeing on one.
 const conflictsBeforeYielding = 12
 
-// planFor returns the plan for the next attempt at a transaction; nil if it keeps the anchor that it came with.
+// planFor returns the hot key plan for the next attempt at a transaction, or nil if the transaction keeps its default anchor.
 func (c Coordinator) planFor(txn *logentry.Txn, kind logentry.StepKind, met *Conflicts) *plan {
 	if c.Hot == nil || kind != logentry.StepPrepare || !eligible(txn) || !c.HotFormatRaised() {
 		return nil
@@ -33,8 +33,8 @@ func (c Coordinator) planFor(txn *logentry.Txn, kind logentry.StepKind, met *Con
 	return nil
 }
 
-// arrange returns a copy of a transaction whose anchor is that of the plan, which may be nil. The copy has positions even if
-// it has only one part.
+// arrange returns a copy of a transaction that uses the anchor of the plan, if p is not nil. The copy's parts have Positions
+// even if there is only one part.
 func arrange(txn *logentry.Txn, p *plan) *logentry.Txn {
 	own := &logentry.Txn{Request: txn.Request, Digest: txn.Digest, Home: txn.Home, Anchor: txn.Anchor, Until: txn.Until, Unclaim: txn.Unclaim}
 	own.Parts = append(make([]logentry.Part, 0, len(txn.Parts)+1), txn.Parts...)
@@ -54,8 +54,8 @@ func arrange(txn *logentry.Txn, p *plan) *logentry.Txn {
 	return own
 }
 
-// Blocked notes that locks were in the way of a part of a transaction on one raft group; res names their owner. It reports whether
-// the transaction has adopted the owner's anchor, and has to go on with Apply.
+// Blocked records that locks have blocked a transaction within one Raft group. res names their owner. Blocked reports whether the
+// transaction has adopted the owner's anchor, in which case the caller must continue with Apply.
 func (c Coordinator) Blocked(txn *logentry.Txn, res *logentry.Result, met *Conflicts) bool {
 	return c.blockedAt(txn, &txn.Parts[res.Part], res, nil, met)
 }
@@ -72,7 +72,7 @@ func (c Coordinator) blockedAt(txn *logentry.Txn, part *logentry.Part, res *loge
 		return false
 	}
 	if p != nil && p.anchor == res.Owner.Anchor && p.sharesAll(part) {
-		return false // something other than the anchor is in the way
+		return false // the anchors already agree, so the conflict has another cause
 	}
 	met.shared++
 	enough := conflictsBeforeAdoption
@@ -91,7 +91,7 @@ func (p *plan) sharesAll(part *logentry.Part) bool {
 	return !slices.ContainsFunc(part.Command.Writes, func(w base.Write) bool { return canShare(part, &w) && !slices.Contains(p.hot, w.Key) })
 }
 
-// adopts notes the locks that the attempt has met, and reports whether the next attempt should have another anchor.
+// adopts records the locks that have blocked the attempt, and reports whether the next attempt should use their owner's anchor.
 func (a *attempt) adopts(met *Conflicts) (adopted bool) {
 	for i := range a.txn.Parts {
 		part := &a.txn.Parts[i]
@@ -105,7 +105,7 @@ func (a *attempt) adopts(met *Conflicts) (adopted bool) {
 // delegatesRequest reports whether a participant stores the result of the request, and not the anchor.
 func (a *attempt) delegatesRequest() bool { return a.home != a.txn.Anchor && !a.txn.Request.IsZero() }
 
-// markHot adds to the command for participant i what the plan needs.
+// markHot adds the fields that the hot key plan requires to the command for participant i.
 func (a *attempt) markHot(i int, cmd *logentry.Command) {
 	switch {
 	case a.plan == nil:
@@ -125,10 +125,10 @@ func (a *attempt) markHot(i int, cmd *logentry.Command) {
 				cmd.Shared = append(cmd.Shared, logentry.SharedAdd{Key: w.Key})
 			}
 		}
-		if len(cmd.Shared) > 0 { // the anchor refuses a value that is older than the records which it has dropped
+		if len(cmd.Shared) > 0 { // Step.At keeps the prepare newer than the anchor's dropped records, or the anchor would refuse
 			cmd.Hot, cmd.Step.At = true, a.Clock(a.owner.Anchor)+1
 		}
-		if i == a.home && a.delegatesRequest() { // the versions only tell how many writes the request has
+		if i == a.home && a.delegatesRequest() { // only the length of Versions matters: it is the request's number of writes
 			cmd.Hot, cmd.Step.Outcome.Versions = true, make([]base.Version, a.txn.Writes())
 		}
 	}

@@ -14,19 +14,20 @@ import (
 )
 
 const (
-	// A key is hot while its count is at least hotCount. Counts halve every minHalfLife, so on a busy node that takes 16 to 32 adds per
-	// second. A slow network, or the contention itself, can keep a node below that rate. So counts do not halve before
-	// halfLifeAdds adds were counted or maxHalfLife has passed, and 2 to 3% of the adds are enough.
+	// A key is hot while its count is at least hotCount. On a busy node, counts halve every minHalfLife, so a key needs 16 to 32
+	// writes per second. A slow network, or the contention itself, can keep a node below that rate. So counts halve only once
+	// halfLifeAdds writes were counted or maxHalfLife has passed. A key is then hot if it gets 2 to 3% of the writes.
 	hotCount     = 8
 	minHalfLife  = 250 * time.Millisecond
 	maxHalfLife  = 5 * time.Second
 	halfLifeAdds = 256
-	// heatSlots is how many keys are counted at a time. Each key may use one of two slots. If others have both, it wears the colder one down.
+	// heatSlots is how many keys are counted at a time. Each key may use one of two slots. If other keys occupy both, each write
+	// decrements the lower of their counts, until that slot is free.
 	heatSlots = 1024
-	// adoptionPeriod is how long an adopted anchor is used. Periods begin on all nodes at the same time: otherwise the nodes
-	// could keep adopting an anchor from one another after its own key has cooled down.
+	// adoptionPeriod is how long an adopted anchor is used. Periods begin at the same time on all nodes. Otherwise the nodes could
+	// keep adopting an anchor from one another after the key that it was chosen for has cooled down.
 	adoptionPeriod = 5 * time.Second
-	// linkLasts is how long hot keys follow a leader after the last transaction that connected them to it.
+	// linkLasts is how long hot keys follow a leader key after the last transaction that connected them to it. See link.
 	linkLasts = 2 * time.Second
 	// maxAdopted bounds the keys with an adopted anchor.
 	maxAdopted = 1024
@@ -35,15 +36,15 @@ const (
 // HotKeys finds the keys that this node's transactions write most often, and chooses anchors for those transactions. Its choices
 // affect only speed. The zero value is ready for use, and its methods may be called concurrently.
 type HotKeys struct {
-	adoptions atomic.Int64 // len(adopted); saves the lock while there are none
+	adoptions atomic.Int64 // len(adopted); avoids the lock while there are none
 
 	mu      sync.Mutex // protects the fields below
 	slots   [heatSlots]heat
 	tick    int64     // how often the counts have halved
-	ticked  time.Time // when they did last
-	adds    int       // counted since then
+	ticked  time.Time // when the counts last halved
+	adds    int       // writes counted since then
 	adopted map[base.Key]adoption
-	period  time.Time // to which adopted belongs
+	period  time.Time // start of the adoptionPeriod to which adopted belongs
 	serial  uint64    // of the newest adoption
 }
 
@@ -55,23 +56,23 @@ type heat struct {
 	link  link
 }
 
-// link names the leader of a hot key: the key whose shard was the anchor of its last transaction. Links spread through transactions with
-// several hot keys, so that all connected keys get one anchor.
+// link names the leader of a hot key: the key whose shard was the anchor of the hot key's last transaction. This is unrelated to
+// Raft leaders. Links spread through transactions with several hot keys, so that all connected keys end up with one anchor.
 type link struct {
 	hash  uint64
 	shard base.ShardID
-	seen  time.Time // when the leader itself was in a transaction
+	seen  time.Time // when the leader key itself was last in a transaction
 }
 
 // candidate is a hot key whose shard may become the anchor of a transaction.
 type candidate struct {
 	link
 	count     int
-	linked    bool // it is the leader of one of the transaction's keys
-	exclusive bool // its write cannot be shared
+	linked    bool // the key is not in the transaction, but is the leader of a key that is
+	exclusive bool // the write to the key cannot be a shared add
 }
 
-// adoption is the anchor of the transactions that were found to share a key.
+// adoption is an anchor that this node has taken over from other transactions, which hold shared adds on a key.
 type adoption struct {
 	anchor base.ShardID
 	serial uint64
@@ -81,8 +82,8 @@ type adoption struct {
 type plan struct {
 	anchor  base.ShardID
 	adopted bool       // other transactions have chosen the anchor, which may have none of the keys
-	linked  bool       // the anchor is that of connected keys, and may have none of the keys either
-	hot     []base.Key // those that are not on the anchor are shared
+	linked  bool       // the anchor is the shard of a leader key, and may also have none of the keys
+	hot     []base.Key // hot keys that can be shared; those outside the anchor become shared adds
 }
 
 // eligible reports whether a transaction may use a plan.
@@ -113,7 +114,7 @@ func (h *HotKeys) slot(hash uint64) *heat {
 	return second
 }
 
-// count adds hits, 0 or 1, to the count of a key and returns it. REQUIRES: h.mu is held.
+// count adds hits, which is 0 or 1, to the count of a key, and returns the new count. REQUIRES: h.mu is held.
 func (h *HotKeys) count(hash uint64, hits int, now time.Time) int {
 	h.adds += hits
 	if age := now.Sub(h.ticked); age >= maxHalfLife || age >= minHalfLife && h.adds >= halfLifeAdds {
@@ -140,7 +141,8 @@ func (h *HotKeys) expire(now time.Time) {
 	}
 }
 
-// forget drops all adoptions and links, after a transaction has failed that used one. Its anchor may be unavailable.
+// forget drops all adoptions and links. It is called when a transaction that used one has failed, since its anchor may be
+// unavailable.
 func (h *HotKeys) forget() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -151,8 +153,9 @@ func (h *HotKeys) forget() {
 	}
 }
 
-// plan counts the writes of a transaction so many times, and returns its plan; nil if it has no hot key. The anchor is the one that was
-// adopted last for any of the keys, or else the one that elect picks.
+// plan adds hits, which is 0 or 1, to the count of each key that a transaction writes. It returns the transaction's plan, or nil
+// if it has no hot key. The anchor is the one that was adopted most recently for any of the keys, or else the one that elect
+// picks.
 func (h *HotKeys) plan(txn *logentry.Txn, hits int) *plan {
 	var hot []base.Key
 	var candidates []candidate
@@ -212,12 +215,13 @@ func (h *HotKeys) appendLeader(candidates []candidate, hash uint64, now time.Tim
 	return append(candidates, candidate{link: s.link, count: count, linked: true})
 }
 
-// elect picks among the keys that are about as hot as the hottest. A key that cannot be shared wins, because only the anchor spares it a
-// lock. Then the lowest shard wins, so that nodes agree without talking to each other. It reorders its argument.
+// elect picks the key whose shard becomes the anchor, among the candidates that are about as hot as the hottest. A key that
+// cannot be shared wins, because only on the anchor does it avoid an exclusive lock. Then the lowest shard wins, so that nodes
+// agree without communicating. elect reorders its argument.
 func elect(candidates []candidate) candidate {
 	hottest := slices.MaxFunc(candidates, func(a, b candidate) int { return a.count - b.count }).count
 	candidates = slices.DeleteFunc(candidates, func(c candidate) bool {
-		if c.linked { // random changes of the counts must not depose a leader
+		if c.linked { // a wider margin, so that random changes of the counts do not replace a leader key
 			return 4*c.count < hottest
 		}
 		return 2*c.count < hottest
@@ -242,8 +246,8 @@ func (h *HotKeys) connect(keys []base.Key, leader candidate, a adoption) {
 	h.adoptions.Store(int64(len(h.adopted)))
 }
 
-// Adopts reports whether a transaction within one raft group should use two-phase commit all the same, because transactions with another
-// anchor are sharing one of its keys.
+// Adopts reports whether a transaction should use two-phase commit although it lies within one Raft group, because transactions
+// with another anchor hold shared adds on one of its keys.
 func (h *HotKeys) Adopts(txn *logentry.Txn) bool {
 	if h.adoptions.Load() == 0 || !eligible(txn) {
 		return false
@@ -252,8 +256,8 @@ func (h *HotKeys) Adopts(txn *logentry.Txn) bool {
 	return p != nil && p.adopted
 }
 
-// locked counts the writes of a part that was refused because of locks, and reports whether one of them is hot. Without this a node
-// whose transactions are stuck behind one another would see too few of them to find the key.
+// locked counts the writes of a part that was refused because of locks, and reports whether one of its keys is hot. Without
+// this, a node whose transactions block one another would count too few writes to recognize the hot key.
 func (h *HotKeys) locked(part *logentry.Part) (hot bool) {
 	now := time.Now()
 	h.mu.Lock()
@@ -266,7 +270,7 @@ func (h *HotKeys) locked(part *logentry.Part) (hot bool) {
 	return hot
 }
 
-// adopt has transactions use an anchor for the adds of a part, and reports whether it has any that can be shared.
+// adopt makes later transactions use anchor for the keys that a part adds to. It reports whether any of those adds can be shared.
 func (h *HotKeys) adopt(part *logentry.Part, anchor base.ShardID) (some bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

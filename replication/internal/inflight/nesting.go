@@ -7,15 +7,16 @@ import (
 	"sync/atomic"
 )
 
-// An Update that is called from the function of another must not queue behind that one. Only the name of the goroutine
-// identifies the outer call, and reading it formats the whole stack. So a call first looks for a marker among its return
-// addresses, which is cheap, and only calls that overlap with a nested one read their names.
+// An Update that is called from the function of another Update must not queue behind the outer one. Only the goroutine's name
+// (its ID in a stack trace) identifies the outer call, and reading the name is expensive, because it formats the whole stack. So
+// a call first looks for a marker among its return addresses, which is cheap. Only calls that run concurrently with a nested
+// call read their names.
 
 // nesting detects nested Updates.
 type nesting struct {
 	marker  uintptr       // the return address in runMarked
-	running atomic.Int64  // functions of Updates
-	found   atomic.Uint64 // nested calls so far
+	running atomic.Int64  // number of Update functions that are running
+	found   atomic.Uint64 // number of nested calls detected so far
 }
 
 //go:noinline
@@ -76,8 +77,8 @@ func (c Call) Run(w *Waiter, fn func()) {
 	runMarked(fn)
 }
 
-// Enclosing reports whether w may wait for its turn. It must not if an Update that shares a key with it may have started
-// this call. outer is that Update, if it is known. It is known in its next run at the latest.
+// Enclosing reports whether w may wait for its turn. It must not wait if this call may be nested in an Update that shares a key
+// with it. outer is that Update, or nil if it has not identified its goroutine yet. It does so in its next run at the latest.
 func (c Call) Enclosing(w *Waiter) (outer *Waiter, mayWait bool) {
 	if !c.nested {
 		return nil, true
@@ -99,7 +100,7 @@ func (c Call) Enclosing(w *Waiter) (outer *Waiter, mayWait bool) {
 	return nil, true
 }
 
-// goroutineName is how stack traces begin: "goroutine 18 ".
+// goroutineName is the beginning of a goroutine's stack trace, such as "goroutine 18 ".
 type goroutineName [32]byte
 
 // identify records that the calling goroutine runs the transaction of w.

@@ -8,52 +8,53 @@ import (
 const (
 	// workBytes is how many bytes cost about as much as one write.
 	workBytes = 4 << 10
-	// paceWindow is the least time over which the pace is measured: some groups of writes.
+	// paceWindow is the minimum duration of a measurement window. It covers several batches of writes.
 	paceWindow = 50 * time.Millisecond
-	// paceLook is how much work is done between two checks whether the window is over.
+	// paceLook is how much work is done between two checks for the end of the window.
 	paceLook = 256
-	// idleShare is the part of a window, as a divisor, for which a log may have had nothing to
-	// do and still count as busy.
+	// A log counts as busy during a window if it was idle for less than 1/idleShare of it.
 	idleShare = 8
-	// minReturn and maxReturn bound the work that comes back after a refusal, in parts of a
-	// returnUnit of what the log does in the same time.
+	// The retries of refused callers are scheduled at pace.returns/returnUnit times the log's throughput. minReturn and maxReturn
+	// bound pace.returns, so that factor is between 1/8 and 2.
 	returnUnit = 8
 	minReturn  = 1
 	maxReturn  = 2 * returnUnit
-	// unprovenWaits bounds the expected wait while the rate is not proven, in multiples of the time for which the backlog has been there.
+	// unprovenWaits caps the expected wait while pace.proven is false, as a multiple of the time for which the backlog has
+	// existed.
 	unprovenWaits = 8
 )
 
-// work is what transactions cost: about one for each small write.
+// work returns the cost of transactions with a total size, in units of about one small write.
 func work(transactions, bytes int64) int64 { return transactions + bytes/workBytes }
 
-// pace measures the throughput of a log while it is busy, and schedules the retries of refused
-// callers. A retry that is refused again costs CPU, so retries are slow while the log is busy without
-// them, and fast while it is not.
+// pace measures the throughput of a log while it is busy, and schedules the retries of refused callers. A retry that is refused
+// again wastes CPU time. So retries are scheduled further apart while the log stays busy, and closer together while it has idle
+// time.
 type pace struct {
-	began time.Time // times are nanoseconds since then
+	began time.Time // the times below are nanoseconds since then
 
-	rate    atomic.Int64 // work in a second; 0 is unknown
-	returns atomic.Int64 // how fast those come who were refused, see returnUnit
-	booked  atomic.Int64 // when the last of them is to come
+	rate    atomic.Int64 // work per second; 0 if unknown
+	returns atomic.Int64 // rate at which retries are scheduled, see returnUnit
+	booked  atomic.Int64 // time of the last scheduled retry
 
-	// On a quiet node the rate is what callers ask for, not what the log can do. That shows in a window with a backlog throughout.
+	// proven is set once a backlog has lasted for a whole window. Until then, rate may reflect only the callers' demand, and not
+	// the capacity of the log.
 	proven  atomic.Bool
-	backlog atomic.Int64 // since when minAhead or more has been waiting; 0 if less is
+	backlog atomic.Int64 // since when at least minAhead work has been waiting; 0 if less is waiting
 
-	// The window in which the log is measured.
-	closing atomic.Bool  // a goroutine is ending it
-	from    atomic.Int64 // when it began
-	done    atomic.Int64 // all work that was ever done
-	before  atomic.Int64 // of that, before the window
-	refused atomic.Bool  // in this window or the one before
-	empty   atomic.Int64 // since when nothing waits; 0 if something does, or no call was refused
-	idle    atomic.Int64 // for how long nothing has waited
+	// The state of the current measurement window.
+	closing atomic.Bool  // a goroutine is closing the window
+	from    atomic.Int64 // start of the window
+	done    atomic.Int64 // total work finished
+	before  atomic.Int64 // value of done at the start of the window
+	refused atomic.Bool  // a call was refused since the previous window was closed
+	empty   atomic.Int64 // since when the queue has been empty; 0 if it is not, or if no call was refused
+	idle    atomic.Int64 // total time for which the queue was empty
 }
 
 func (p *pace) now() int64 { return int64(time.Since(p.began)) }
 
-// waiting records how much work waits.
+// waiting records how much work is queued.
 func (p *pace) waiting(units int64) {
 	switch since := p.backlog.Load(); {
 	case units >= minAhead && since == 0:
@@ -63,7 +64,7 @@ func (p *pace) waiting(units int64) {
 	}
 }
 
-// finish records finished work, and whether any is left.
+// finish records finished work. left says whether more work is queued.
 func (p *pace) finish(units int64, left bool) {
 	if !left && p.refused.Load() {
 		p.empty.Store(p.now())
@@ -82,7 +83,7 @@ func (p *pace) start() {
 	}
 }
 
-// look ends the window if it is over.
+// look closes the measurement window if it is over, and updates the throughput and the retry rate.
 func (p *pace) look() {
 	now := p.now()
 	took := now - p.from.Load()
@@ -108,7 +109,7 @@ func (p *pace) look() {
 	p.from.Store(now)
 }
 
-// wait returns the expected time for units of work; 0 if it is not known.
+// wait returns the expected time to process units of work, or 0 if the throughput is unknown.
 func (p *pace) wait(units int64) time.Duration {
 	rate := p.rate.Load()
 	if rate == 0 {
@@ -117,7 +118,7 @@ func (p *pace) wait(units int64) time.Duration {
 	return time.Duration(float64(units) / float64(rate) * float64(time.Second))
 }
 
-// delay returns how long a write is expected to wait behind a backlog of so many units.
+// delay returns how long a write is expected to wait behind a backlog of the given units of work.
 func (p *pace) delay(units int64) time.Duration {
 	if p.proven.Load() {
 		return p.wait(units)
@@ -129,8 +130,8 @@ func (p *pace) delay(units int64) time.Duration {
 	return min(p.wait(units), unprovenWaits*time.Duration(p.now()-since))
 }
 
-// book returns the RetryAfter of a caller that is refused while so much work waits: the time for that
-// work and for the retries that were scheduled before.
+// book schedules the retry of a refused caller, and returns its RetryAfter. That is the time needed for the waiting work and for
+// the retries that were scheduled earlier.
 func (p *pace) book(waiting int64) time.Duration {
 	p.refused.Store(true)
 	p.look()

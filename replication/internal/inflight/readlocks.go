@@ -25,7 +25,7 @@ func (c Coordinator) LockReads(ctx context.Context, txn *logentry.Txn) (locks *R
 	return locks, err
 }
 
-// Release releases the locks. It may be called again, also concurrently.
+// Release releases the locks. It is idempotent, and safe for concurrent use.
 func (l *ReadLocks) Release(ctx context.Context) {
 	if l != nil && !l.released.Swap(true) {
 		l.a.Holding.locks.Delete(l)
@@ -33,11 +33,12 @@ func (l *ReadLocks) Release(ctx context.Context) {
 	}
 }
 
-// Released reports whether Release was called, which a stop of the node does while a function runs.
+// Released reports whether Release was called. A node that stops calls it even while the transaction's function is running.
 func (l *ReadLocks) Released() bool { return l != nil && l.released.Load() }
 
-// Held reports whether all locks were in force until the call, whatever the clocks say: others end them only after the anchor has
-// found them expired, and then it always does. That takes an entry in its log.
+// Held reports whether all locks were in force until this call, regardless of clock skew. It asks the anchor, which costs a log
+// entry. Other nodes release the locks only after the anchor has declared them expired, and from then on the anchor always
+// reports them as expired.
 func (l *ReadLocks) Held(ctx context.Context) bool {
 	if l == nil {
 		return false
@@ -46,12 +47,14 @@ func (l *ReadLocks) Held(ctx context.Context) bool {
 	return err == nil && res.Status == logentry.StatusPending && !l.Released()
 }
 
-// Holding has the locks under which functions of callers run, one for each such call. The zero value has none.
+// Holding tracks the read locks and claims under which transaction functions are running on a node. The zero value is ready for
+// use.
 type Holding struct {
 	locks sync.Map // whose keys are *ReadLocks
 }
 
-// ReleaseAll releases them while the functions go on: a node that stops would leave them in the way of writes until they expire.
+// ReleaseAll releases all tracked locks, even though their functions are still running. Otherwise the locks of a node that stops
+// would block writes until they expire.
 func (h *Holding) ReleaseAll(ctx context.Context) {
 	for locks := range h.locks.Range {
 		locks.(*ReadLocks).Release(ctx)

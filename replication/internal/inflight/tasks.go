@@ -10,15 +10,15 @@ import (
 
 // Tasks owns short-lived goroutines. The zero value is ready for use. It is safe for concurrent use.
 type Tasks struct {
-	base.Yielder // before the next batch
+	base.Yielder // lets a proposer yield to its callers before the next batch
 
-	mu      sync.Mutex // protects closed, and running against Add after Wait
+	mu      sync.Mutex // protects closed, and keeps running.Add from racing with running.Wait
 	closed  bool
 	running sync.WaitGroup
-	ended   atomic.Int64 // how many have
+	ended   atomic.Int64 // number of goroutines that have finished
 }
 
-// Spawn runs fn on a goroutine; false after Close.
+// Spawn runs fn on a new goroutine. After Close, it returns false without running fn.
 func (g *Tasks) Spawn(fn func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -32,7 +32,7 @@ func (g *Tasks) Spawn(fn func()) bool {
 	return !g.closed
 }
 
-// Enter counts the calling goroutine as one of its own until Leave; false after Close.
+// Enter registers the calling goroutine as a task until it calls Leave. After Close, it returns false.
 func (g *Tasks) Enter() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -42,13 +42,13 @@ func (g *Tasks) Enter() bool {
 	return !g.closed
 }
 
-// Leave ends what Enter began.
+// Leave unregisters a goroutine that has called Enter.
 func (g *Tasks) Leave() {
 	g.ended.Add(1)
 	g.running.Done()
 }
 
-// Close refuses new goroutines and waits for all.
+// Close refuses new goroutines and waits for the running ones.
 func (g *Tasks) Close() {
 	g.refuse()
 	g.running.Wait()
@@ -61,8 +61,8 @@ func (g *Tasks) refuse() {
 	g.closed = true
 }
 
-// CloseWithin is Close that stops waiting once no goroutine has ended for the given time. Those that
-// are left go on.
+// CloseWithin is like Close, but stops waiting once no goroutine has finished for the given time. The remaining goroutines keep
+// running.
 func (g *Tasks) CloseWithin(timeout time.Duration) {
 	g.refuse()
 	done := make(chan struct{})

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// slowTrip is from when on it is remembered where an entry has spent its time.
+	// slowTrip is the latency from which the stages of an entry are remembered.
 	slowTrip = 10 * time.Millisecond
-	// keptTrips is how many are remembered: while a disk stalls, each group has one or two.
+	// keptTrips is how many slow entries are remembered. While a disk stalls, each group has one or two.
 	keptTrips = 256
 )
 
-// Trips has the stages of the latest slow log entries of a node. The zero value is ready for use. It is
-// safe for concurrent use.
+// Trips remembers where the latest slow log entries of a node spent their time, to explain slow writes. A trip is one entry's
+// way from its proposal until it is applied. The zero value is ready for use. It is safe for concurrent use.
 type Trips struct {
 	mu   sync.Mutex // protects ring and next; only slow entries and slow operations take it
 	ring []trip
@@ -28,8 +28,7 @@ type trip struct {
 	stages base.Stages
 }
 
-// Note records an entry that has ended now, if it was slow. It is called before the callers of the
-// entry are answered.
+// Note records an entry that has just finished, if it was slow. It must be called before the entry's callers get their results.
 func (t *Trips) Note(group base.GroupID, s base.Stages) {
 	if s.Forward+s.Quorum+s.Apply < slowTrip {
 		return
@@ -43,9 +42,8 @@ func (t *Trips) Note(group base.GroupID, s base.Stages) {
 	t.next = (t.next + 1) % keptTrips
 }
 
-// Of returns the stages of a write that has ended now and took so long: those of the last entry of its
-// group, and the rest as time in the queue. Entries of a group that end at the same moment may be
-// mixed up.
+// Of returns the stages of a write that has just finished after the duration took. They are the stages of its group's last
+// entry, and the remaining time is attributed to the queue. Entries of one group that finish at the same moment may be confused.
 func (t *Trips) Of(group base.GroupID, took time.Duration) (s base.Stages) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -11,14 +11,15 @@ import (
 const (
 	// turnPoll is how long a request waits for its turn before it has to be repeated. It is below the router's timeout for one attempt.
 	turnPoll = 200 * time.Millisecond
-	// turnLease is how long a turn may last. After that its node may be dead, or its transaction may be waiting for an unavailable shard.
+	// turnLease is how long a turn may last. A longer turn suggests that its node is dead, or that its transaction waits for an
+	// unavailable shard.
 	turnLease = 600 * time.Millisecond
 )
 
 // NewClusterQueue returns the Queue that orders the conflicting transactions of all nodes. It has room for the requests of 32 nodes.
 func NewClusterQueue() *Queue { return NewQueue(32*maxWaitingTurns, turnLease) }
 
-// Handle serves a request of Turns. A request may be repeated.
+// Handle serves a request that Turns has sent. Requests are idempotent.
 func (q *Queue) Handle(ctx context.Context, id base.RequestID, request []byte) ([]byte, error) {
 	m, err := decodeTurnMessage(request)
 	if err != nil {

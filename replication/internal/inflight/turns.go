@@ -16,10 +16,12 @@ const (
 	// ConflictsBeforeTurn is how many conflicts a call meets before it waits for its turn. The first is often with the caller's previous
 	// transaction, whose commit is still on its way.
 	ConflictsBeforeTurn = 2
-	// handoverRetries is how often an attempt that has waited for its turn asks a locked shard again, and keeps its other locks meanwhile.
-	// The commit of its predecessor is on its way. The number is bounded, so this cannot deadlock.
+	// handoverRetries is how often an attempt that has waited for its turn retries a locked shard immediately, keeping its other
+	// locks. The lock probably belongs to its predecessor, whose commit is in flight. The retries are bounded, so they cannot
+	// deadlock.
 	handoverRetries = 2
-	// contendedFor is how long new transactions queue for a key after one had to wait for it.
+	// contendedFor is how long a key counts as contended after a transaction had to wait for it. New transactions on such a key
+	// queue before their first attempt.
 	contendedFor = 500 * time.Millisecond
 	// maxContended bounds the keys that a node remembers as contended.
 	maxContended = 4096
@@ -40,15 +42,16 @@ type TurnSender interface {
 	Background(ctx context.Context, fn func(context.Context)) bool
 }
 
-// Turns has transactions that keep conflicting run one after another, instead of taking locks from each other. It affects only speed: the
-// shards check and lock as always, and transactions continue without a turn if the queue fails. Its methods may be called concurrently.
+// Turns is a node's client of the cluster's Queue. It makes transactions that keep conflicting run one after another, instead of
+// taking locks from each other. It affects only speed: the shards check and lock as always, and transactions continue without a
+// turn if the queue fails. Its methods may be called concurrently.
 type Turns struct {
 	sender  TurnSender
 	timeout base.CallTimeout
 	slots   chan struct{} // one element for each waiting request
 
 	mu          sync.Mutex           // protects the fields below
-	contended   map[uint64]time.Time // until when, by key
+	contended   map[uint64]time.Time // by key hash: until when the key counts as contended
 	calmAt      time.Time            // the latest of these times
 	pausedUntil time.Time
 }
@@ -58,15 +61,16 @@ func NewTurns(sender TurnSender, timeout base.CallTimeout) *Turns {
 	return &Turns{sender: sender, timeout: timeout, slots: make(chan struct{}, maxWaitingTurns), contended: map[uint64]time.Time{}}
 }
 
-// Turn is the turn of one transaction, and of the Updates that queue behind it on its node. A nil *Turn is none.
+// Turn is the right to run that the cluster's Queue has granted to one transaction. Updates that queue behind that transaction
+// on its node can share the turn. A nil *Turn means no turn.
 type Turn struct {
 	sender  TurnSender
 	id      base.RequestID
 	uses    []use
 	waited  bool
 	granted time.Time
-	sharers atomic.Int64  // negative once all have ended the turn
-	ended   chan struct{} // closed when the queue has been told
+	sharers atomic.Int64  // holders in addition to the first; negative once all have called End
+	ended   chan struct{} // closed once the queue has been told that the turn is over
 }
 
 // Calm reports whether no key is contended.
@@ -87,8 +91,8 @@ func (t *Turns) Contended(txn *logentry.Txn, turn *Turn) bool {
 	return slices.ContainsFunc(uses, func(u use) bool { return now.Before(t.contended[u.key]) && !turn.covers(u) })
 }
 
-// Await waits for the turn of a transaction that holds no locks. The caller must end the turn. It is nil if the transaction has to do
-// without. An error means that the call has run out of time, and nothing was applied.
+// Await waits for the turn of a transaction that holds no locks. The caller must end the turn. Await returns nil if the
+// transaction has to continue without a turn. An error means that the call has timed out, and nothing was applied.
 func (t *Turns) Await(ctx context.Context, txn *logentry.Txn) (*Turn, error) {
 	return t.await(ctx, usesOf(txn, nil))
 }
@@ -182,13 +186,13 @@ func (t *Turn) covers(u use) bool {
 	return found && (held.mode == useExclusive || held.mode == u.mode)
 }
 
-// admits reports whether a call that has waited on this node since queuedAt may share the turn. Later calls leave the
-// keys to other nodes first.
+// admits reports whether a call that has waited on this node since queuedAt may share the turn. Calls that arrived after the
+// turn was granted must let other nodes go first.
 func (t *Turn) admits(queuedAt time.Time) bool {
 	return !queuedAt.After(t.granted) && time.Since(t.granted) < turnSharing
 }
 
-// share makes the turn last for one more call of End. It is false if the turn is over.
+// share adds a holder to the turn, who must call End. It returns false if the turn is already over.
 func (t *Turn) share() bool {
 	for n := t.sharers.Load(); n >= 0; n = t.sharers.Load() {
 		if t.sharers.CompareAndSwap(n, n+1) {
@@ -204,7 +208,7 @@ func (t *Turn) End(ctx context.Context) {
 		return
 	}
 	t.sender.Background(ctx, func(ctx context.Context) {
-		_, _ = t.ask(ctx, turnMessage{}) // after a failure, the lease ends the turn
+		_, _ = t.ask(ctx, turnMessage{}) // if this fails, the queue ends the turn after turnLease
 		close(t.ended)
 	})
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// maxTurnKeys bounds the keys of a transaction that takes turns. Larger ones get precedence from the shards instead.
+// maxTurnKeys bounds the keys of a transaction that takes turns. Larger transactions rely on the shards' precedence rule
+// instead, see replication/WAITING.md.
 const maxTurnKeys = 256
 
 // use is what a transaction does with a key.
@@ -32,7 +33,7 @@ const (
 
 func (m useMode) conflicts(other useMode) bool { return m == useExclusive || m != other }
 
-// usesOf returns the keys of a transaction, each once; nil if there are too many. p may be nil.
+// usesOf returns how a transaction uses each of its keys, or nil if it has more than maxTurnKeys. p may be nil.
 func usesOf(txn *logentry.Txn, p *plan) []use {
 	var all []use
 	sharing := txn.Writes() <= logentry.MaxHotWrites

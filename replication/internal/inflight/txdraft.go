@@ -7,14 +7,14 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// TxDraft makes a Txn of the reads and writes of a transaction's function.
+// TxDraft builds a Txn from the reads and writes of a transaction's function.
 type TxDraft struct {
 	Txn   *logentry.Txn
 	index map[base.ShardID]int // in Txn.Parts
 	wrote int
 }
 
-// Reserve makes room for the parts that writes can need, since parts are large to copy. Call it first.
+// Reserve preallocates the parts that the writes can need, because parts are large to copy. It must be called first.
 func (d *TxDraft) Reserve(writes []base.Write, shards int) {
 	parts := 0
 	for i := 0; i < len(writes) && parts < shards; i++ {
@@ -67,8 +67,8 @@ func (d *TxDraft) ChangeGuards(shards []base.ShardID, changes []base.TableGuard)
 	}
 }
 
-// Remember has a shard store the result of the request, even if the transaction writes nothing there. For asked see
-// base.TxOptions.
+// Remember makes a shard store the result of the request, even if the transaction writes nothing there. asked is the fingerprint
+// whose digest identifies the request, see base.TxOptions.Asked.
 func (d *TxDraft) Remember(shard base.ShardID, asked []base.Write) {
 	d.Txn.Digest = logentry.Digest(asked)
 	d.part(shard)
@@ -77,7 +77,7 @@ func (d *TxDraft) Remember(shard base.ShardID, asked []base.Write) {
 
 // End returns the transaction.
 func (d *TxDraft) End() *logentry.Txn {
-	for i := range d.Txn.Parts { // a map has no order, a command has
+	for i := range d.Txn.Parts { // the reads come from a map, and a command needs a deterministic order
 		slices.SortFunc(d.Txn.Parts[i].Command.Reads, func(a, b logentry.Read) int { return a.Key.Compare(b.Key) })
 	}
 	return d.Txn

@@ -7,32 +7,32 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// maxOutcomes is how many writes an UnknownOutcomes remembers, the newest ones: some 2 MB.
+// maxOutcomes is how many of the newest writes an UnknownOutcomes remembers. They take about 2 MB.
 const maxOutcomes = 1 << 14
 
-// UnknownOutcomes remembers the writes of a node whose callers got an unknown outcome, for instance because
-// their context ended while the entry was proposed, and what became of them later. Only those get an id, so other
-// writes cost nothing. Its methods may be called concurrently; its lock is a leaf.
+// UnknownOutcomes tracks the writes without a request ID whose callers got an unknown outcome, for example because their context
+// ended while the entry was being proposed. It assigns each an ID under which the eventual outcome can be looked up. Other
+// writes get no ID, and cost nothing. Its methods may be called concurrently, and its lock is a leaf.
 type UnknownOutcomes struct {
-	Node string // set before the first call; "" without peers
+	Node string // set before the first call; "" on a standalone node
 
 	mu     sync.Mutex // protects what follows
 	byID   map[base.RequestID]end
-	ids    []base.RequestID // in a circle once there are as many as are kept
-	oldest int              // in ids, then
+	ids    []base.RequestID // a ring buffer once it has maxOutcomes elements
+	oldest int              // index of the oldest ID in the full ring
 	open   map[base.RequestID]*logentry.Txn
 }
 
-// end is what became of a write.
+// end is the final outcome of a write.
 type end struct {
 	outcome base.Outcome
 	version base.Version
 }
 
-// Name returns the error that a log has given for a transaction, nil too, with an id if it does not
-// say what became of it and the transaction has none.
+// Name assigns an ID to a transaction that has no request ID, if err says that its outcome is unknown. It returns a copy of err
+// with that ID. In all other cases, it returns err unchanged.
 func (u *UnknownOutcomes) Name(txn *logentry.Txn, err error) error {
-	e, ok := err.(*base.Error) //nolint:errorlint // only the outermost speaks of the transaction
+	e, ok := err.(*base.Error) //nolint:errorlint // only the outermost error describes this transaction
 	if !ok || e.Outcome != base.OutcomeUnknown || !txn.Request.IsZero() {
 		return err
 	}
@@ -58,7 +58,7 @@ func (u *UnknownOutcomes) Name(txn *logentry.Txn, err error) error {
 	return &named
 }
 
-// Open returns the transactions of which it is not known yet what became of them.
+// Open returns the transactions whose outcome is still unknown.
 func (u *UnknownOutcomes) Open() []*logentry.Txn {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -72,8 +72,7 @@ func (u *UnknownOutcomes) Open() []*logentry.Txn {
 	return open
 }
 
-// Settle notes what has become of the transactions, and lets go of those of which it is known:
-// their values take memory.
+// Settle records the outcomes that have become known, and drops the references to those transactions, whose values take memory.
 func (u *UnknownOutcomes) Settle() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -85,8 +84,8 @@ func (u *UnknownOutcomes) Settle() {
 	}
 }
 
-// Outcome returns what became of a write; open if that is not known yet. It is not found if no
-// write had the id, or if it was forgotten.
+// Outcome returns the outcome of a write. open is true if the outcome is not known yet. found is false if no write had the ID,
+// or if it was forgotten.
 func (u *UnknownOutcomes) Outcome(id base.RequestID) (outcome base.Outcome, version base.Version, open, found bool) {
 	u.Settle()
 	u.mu.Lock()
