@@ -16,7 +16,7 @@ import (
 const listTimeout = 15 * time.Minute
 
 // errStateChanged means that the site's state changed while a promotion was being planned, so that the plan must be made again.
-var errStateChanged = errors.New("the standby has moved on")
+var errStateChanged = errors.New("the state of the site has changed in the meantime")
 
 // Promotion holds the options of a promotion. See cache.PromoteOptions.
 type Promotion struct {
