@@ -189,7 +189,7 @@ func (p *Participant) pause(ctx context.Context, id base.RequestID, limit time.D
 	p.applying.close()
 	if ctx.Err() != nil {
 		p.applying.open()
-		return nil, fmt.Errorf("%w: an entry took too long: %w", base.ErrUnavailable, base.Ended(ctx))
+		return nil, fmt.Errorf("%w: an entry took too long to apply, so the node could not pause: %w", base.ErrUnavailable, base.Ended(ctx))
 	}
 	part, err := p.take()
 	if err != nil {
