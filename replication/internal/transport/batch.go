@@ -438,7 +438,7 @@ func invalidReason(m *raftpb.Message) string {
 			continue
 		}
 		if e.Index != m.LogIndex+uint64(i)+1 || e.Index == 0 {
-			return fmt.Sprintf("entry %d comes %d after %d", e.Index, i+1, m.LogIndex)
+			return fmt.Sprintf("entry %d is at offset %d after log index %d", e.Index, i+1, m.LogIndex)
 		}
 		if e.Term < term || e.Term > m.Term {
 			return fmt.Sprintf("entry of term %d after %d in term %d", e.Term, term, m.Term)
