@@ -9,26 +9,28 @@ import (
 )
 
 const (
-	// compactionPatience is how long a compaction waits for space: another one may be about to end.
+	// compactionPatience is how long a compaction waits for disk space, which another compaction may be about to free.
 	compactionPatience = 5 * time.Second
-	// minCompactionPause lets deletes through between two attempts. maxCompactionPause spares a disk that stays full.
+	// The pause after an aborted compaction is at least minCompactionPause, so that deletes get through between two attempts.
+	// It grows up to maxCompactionPause, to limit useless I/O on a disk that stays full.
 	minCompactionPause, maxCompactionPause = 5 * time.Second, 10 * time.Minute
 )
 
-// CompactionBackoff makes compactions give up when they find no space, and delays the next ones. A compaction that waited would keep
-// its output, so the disk would stay full to the last byte, and no delete could free it. With a nil CompactionBackoff compactions wait.
+// CompactionBackoff aborts compactions that run out of disk space, and delays the next ones. A compaction that waited for space
+// would keep its partial output, so the disk would stay full to the last byte, and no delete could free it. With a nil
+// CompactionBackoff, compactions wait for space.
 type CompactionBackoff struct {
-	// Full reports whether the disk is below its reserve; only then do pauses grow. It must not block.
+	// Full reports whether the free space is below the disk reserve. The pause grows only while it is. Full must not block.
 	Full func() bool
-	// Failures is notified when a compaction gives up.
+	// Failures is notified when a compaction is aborted.
 	Failures base.Notifier
 
-	mu     sync.Mutex // protects the fields below; taken with locks of the engine held
+	mu     sync.Mutex // protects the fields below; acquired while the engine holds its own locks
 	gaveUp time.Time
-	pause  time.Duration // 0: there is none
+	pause  time.Duration // how long after the last abort no compaction may start; 0 for no pause
 }
 
-// giveUp notes that a compaction has found no space.
+// giveUp records that a compaction was aborted for lack of space, and lengthens the pause.
 func (b *CompactionBackoff) giveUp() {
 	if b == nil {
 		return
@@ -39,7 +41,7 @@ func (b *CompactionBackoff) giveUp() {
 	b.gaveUp, b.pause = time.Now(), max(backoff.Delay(b.pause, maxCompactionPause, 1), minCompactionPause)
 }
 
-// Holds reports whether no compaction may begin now.
+// Holds reports whether compactions are paused, so that none may start.
 func (b *CompactionBackoff) Holds() bool {
 	if b == nil {
 		return false
@@ -53,8 +55,8 @@ func (b *CompactionBackoff) Holds() bool {
 	return since < b.pause
 }
 
-// Outwait waits for the end of the pause if the disk has room again, which takes minCompactionPause at most. It reports
-// whether compactions may begin.
+// Outwait waits for the pause to end if the disk has free space again, which takes at most minCompactionPause. It reports
+// whether compactions may start.
 func (b *CompactionBackoff) Outwait(done <-chan struct{}) bool {
 	if b.Holds() && !b.Full() {
 		b.mu.Lock()
@@ -65,8 +67,8 @@ func (b *CompactionBackoff) Outwait(done <-chan struct{}) bool {
 	return !b.Holds()
 }
 
-// limit returns op, an operation of a compaction that the guard repeats, with a bound on the wait for space. Then the result
-// reports success, so that the store is not fenced, and sets full.
+// limit wraps op, a compaction's disk operation that the Guard retries, so that it waits only a limited time for space. After
+// that time the wrapper stores the error in *full and returns nil, so that the Guard does not fence the store.
 func (b *CompactionBackoff) limit(op func() error, full *error) func() error {
 	if b == nil {
 		return op

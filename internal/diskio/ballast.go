@@ -8,28 +8,28 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// BallastDir is the name of the directory of a Ballast.
+// BallastDir is the name of the directory that holds the files of a Ballast.
 const BallastDir = "BALLAST"
 
-// A Ballast consists of several files, and gives up one at a time: another program may take all freed space at once.
-// A Ballast has ballastPieces at first, and may grow to maxBallastPieces.
+// A Ballast consists of several files, called pieces. It frees them one at a time, because another program may take all freed
+// space at once. It starts with ballastPieces, and may grow to maxBallastPieces.
 const ballastPieces, maxBallastPieces = 4, 16
 
-// Ballast is space on the disk that a node holds in empty files with allocated blocks. When others have filled the
-// disk, the node gives the space up bit by bit, so that it can start, vote and save its small files. On a file
-// system that cannot allocate blocks in advance it has no effect. The zero value has none.
+// Ballast is disk space that a node reserves in empty files with preallocated blocks. When other programs have filled the disk,
+// the node frees this space piece by piece, so that it can still start, vote and save its small files. A Ballast has no effect on
+// a file system that cannot preallocate blocks. The zero value reserves nothing.
 type Ballast struct {
 	fs  vfs.FS
 	dir string
 
-	piece int64 // size of each
+	piece int64 // size of each piece, in bytes
 
 	mu     sync.Mutex // protects wanted and held, and the files
-	wanted int        // pieces that Fill makes
-	held   int        // pieces that are there
+	wanted int        // number of pieces that Fill aims for
+	held   int        // number of pieces that exist
 }
 
-// NewBallast returns a ballast of so many bytes in a directory, with the pieces that are there.
+// NewBallast returns a ballast of the given size for the data directory dir. It adopts existing pieces and creates none.
 func NewBallast(fsys vfs.FS, dir string, bytes int64) *Ballast {
 	b := &Ballast{fs: fsys, dir: fsys.PathJoin(dir, BallastDir), piece: bytes / ballastPieces, wanted: ballastPieces}
 	names, _ := fsys.List(b.dir)
@@ -37,7 +37,7 @@ func NewBallast(fsys vfs.FS, dir string, bytes int64) *Ballast {
 	return b
 }
 
-// Grow has Fill make a ballast of so many bytes, or of four times the first size if that is less. A ballast never shrinks.
+// Grow raises the size that Fill aims for to bytes, but to at most four times the initial size. It never lowers that size.
 func (b *Ballast) Grow(bytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -50,7 +50,7 @@ func (b *Ballast) path(piece int) string {
 	return b.fs.PathJoin(b.dir, strconv.Itoa(piece))
 }
 
-// GiveUp frees one piece, and reports whether there was one.
+// GiveUp removes one piece to free its space, and reports whether it did.
 func (b *Ballast) GiveUp() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -61,7 +61,7 @@ func (b *Ballast) GiveUp() bool {
 	return b.fs.Remove(b.path(b.held)) == nil
 }
 
-// Relieve repeats fn, which writes small files, as long as it finds no space and there is ballast to give up.
+// Relieve calls fn, which writes small files. As long as fn fails for lack of space, Relieve frees a piece and calls it again.
 func (b *Ballast) Relieve(fn func() error) error {
 	err := fn()
 	for IsNoSpace(err) && b.GiveUp() {
@@ -70,14 +70,14 @@ func (b *Ballast) Relieve(fn func() error) error {
 	return err
 }
 
-// Fill makes the pieces that are missing, with at most spare bytes.
+// Fill creates the missing pieces, using at most spare bytes.
 func (b *Ballast) Fill(spare int64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.held >= b.wanted || b.piece == 0 || spare < b.piece {
 		return nil
 	}
-	if err := b.fs.MkdirAll(b.dir, 0o700); err != nil { // it need not survive a crash
+	if err := b.fs.MkdirAll(b.dir, 0o700); err != nil { // not synced: the ballast need not survive a crash
 		return err
 	}
 	for ; b.held < b.wanted && spare >= b.piece; b.held, spare = b.held+1, spare-b.piece {

@@ -10,11 +10,11 @@ import (
 	"github.com/distributedcache/cache/internal/base/outside"
 )
 
-// openGrace is the time in which an opening undoes its work after the end of its context, unless it hangs.
+// openGrace is how long OpenWithin lets a canceled open clean up before it assumes that the open hangs.
 const openGrace = 30 * time.Second
 
-// OpenWithin returns the result of open, which ends with ctx as far as it can. Nothing interrupts a system call: if open hangs, it goes on in
-// the background, and its result is closed.
+// OpenWithin calls open and returns its result. open should return soon after ctx is canceled, but a system call cannot be
+// interrupted. If open hangs, OpenWithin returns an error, and open continues in the background, where its result is closed.
 func OpenWithin[T io.Closer](ctx context.Context, open func() (T, error)) (none T, _ error) {
 	if ctx.Done() == nil {
 		return open()
@@ -30,7 +30,7 @@ func OpenWithin[T io.Closer](ctx context.Context, open func() (T, error)) (none 
 		case done <- result{opened, err}:
 		case <-abandoned:
 			if err == nil {
-				_ = opened.Close() // nobody is left to tell
+				_ = opened.Close() // the caller has returned, so the error cannot be reported
 			}
 		}
 	}()

@@ -7,24 +7,24 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// compactionScheduler has an engine run as many compactions at a time as it allows itself. The engine's own
-// scheduler looks for more work ten times a second, also at rest, which wakes the process each time; this one
-// does so only while a compaction waits.
+// compactionScheduler lets an engine run as many concurrent compactions as the engine's own limit allows. It replaces Pebble's
+// default scheduler, which polls for work ten times a second and so keeps waking an idle process. This scheduler polls only while
+// a compaction is waiting.
 type compactionScheduler struct {
 	db       pebble.DBForCompaction
-	fenced   <-chan struct{} // once it is closed no compaction begins: one that cannot read its files would be repeated without a pause
+	fenced   <-chan struct{} // once closed, no compaction starts: the engine would retry one with unreadable files in a busy loop
 	backoff  *CompactionBackoff
 	hold     *CompactionHold
-	granting sync.Mutex // held by grant, which takes locks of the engine
-	mu       sync.Mutex // protects what follows; taken with locks of the engine held
+	granting sync.Mutex // held by grant, which acquires locks of the engine
+	mu       sync.Mutex // protects the fields below; acquired while the engine holds its own locks
 	running  int
-	refusals int         // of TrySchedule; a compaction waits after each
-	settled  int         // after so many refusals none waited any more
+	refusals int         // how often TrySchedule has refused; each refusal leaves a compaction waiting
+	settled  int         // the value of refusals when the engine last had no waiting compaction
 	retry    *time.Timer // calls grant
 	closed   bool
 }
 
-// retryCompaction is how soon a compaction that waits is looked at again: a flush may have made it urgent.
+// retryCompaction is how often a waiting compaction is reconsidered. A flush may have made it urgent in the meantime.
 const retryCompaction = 100 * time.Millisecond
 
 // Register implements pebble.CompactionScheduler.
@@ -35,7 +35,7 @@ func (s *compactionScheduler) Register(_ int, db pebble.DBForCompaction) {
 	s.retry.Stop()
 }
 
-// Unregister implements pebble.CompactionScheduler. The engine is not called any more when it returns.
+// Unregister implements pebble.CompactionScheduler. After it returns, the scheduler makes no more calls to the engine.
 func (s *compactionScheduler) Unregister() {
 	s.mu.Lock()
 	s.closed = true
@@ -85,7 +85,7 @@ func (s *compactionScheduler) UpdateGetAllowedWithoutPermission() {
 	}
 }
 
-// grant has the engine begin compactions that wait, as far as it allows.
+// grant starts waiting compactions, up to the engine's limit.
 func (s *compactionScheduler) grant() {
 	s.granting.Lock()
 	defer s.granting.Unlock()
@@ -102,7 +102,7 @@ func (s *compactionScheduler) grant() {
 	}
 }
 
-// take counts one more compaction as running if one waits and may run.
+// take reserves a slot in running if a compaction may be waiting and may start. It returns the current count of refusals.
 func (s *compactionScheduler) take() (refusals int, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +117,7 @@ func (s *compactionScheduler) take() (refusals int, ok bool) {
 	return s.refusals, true
 }
 
-// giveBack undoes take, which returned refusals. waiting tells whether a compaction still waits.
+// giveBack releases the slot that take reserved. refusals is the result of take, and waiting is whether a compaction still waits.
 func (s *compactionScheduler) giveBack(refusals int, waiting bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

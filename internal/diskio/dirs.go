@@ -16,28 +16,29 @@ import (
 	"github.com/distributedcache/cache/internal/base/errno"
 )
 
-// IsForeign reports whether a name is one that file systems, file managers and programs that copy leave in any directory: .snapshot,
-// .nfs0001, .DS_Store, ._000007.sst and their like. No file of a node or of a backup has such a name.
+// IsForeign reports whether a file name is one that file systems, file managers or copy tools leave in any directory, such as
+// .snapshot, .nfs0001, .DS_Store or ._000007.sst. No file of a node or of a backup has such a name.
 func IsForeign(name string) bool { return strings.HasPrefix(name, ".") || IsOfVolume(name) }
 
-// IsOfVolume reports whether a name is one that an empty volume or share may have. Other hidden files may be those of a user.
+// IsOfVolume reports whether a file name is one that even an empty volume or network share may contain. It is stricter than
+// IsForeign, because other hidden files may belong to a user.
 func IsOfVolume(name string) bool {
 	return ShowsThePast(name) || slices.Contains([]string{
 		"lost+found", "System Volume Information", "Thumbs.db", "desktop.ini", "@eaDir", ".DS_Store", ".fseventsd", ".Spotlight-V100",
 	}, name)
 }
 
-// ShowsThePast reports whether a file system keeps its snapshots or its removed files under a name.
+// ShowsThePast reports whether name is a directory in which a file system keeps its snapshots or its recycle bin.
 func ShowsThePast(name string) bool {
 	return slices.Contains([]string{".snapshot", ".snapshots", "~snapshot", "#snapshot", ".zfs", "#recycle", ".recycle", "$recycle.bin"}, strings.ToLower(name))
 }
 
-// MakeDir makes a directory and those above it, and the names of those that were
-// missing durable. Only the user of the process may read what it makes.
+// MakeDir creates a directory and any missing parents, and syncs their directory entries. The new directories are accessible
+// only to the user of the process.
 func MakeDir(fsys vfs.FS, dir string) error {
 	parent := fsys.PathDir(dir)
 	if _, err := fsys.Stat(dir); err == nil {
-		_ = SyncDir(fsys, parent) // a call that was interrupted may have made it; a parent of others need not allow that
+		_ = SyncDir(fsys, parent) // an interrupted call may have left dir unsynced; may fail if another user owns the parent
 		return nil
 	}
 	if parent != dir {
@@ -54,7 +55,7 @@ func MakeDir(fsys vfs.FS, dir string) error {
 	return SyncDir(fsys, parent)
 }
 
-// SyncDir makes the names in a directory durable.
+// SyncDir syncs a directory, which makes its entries durable.
 func SyncDir(fsys vfs.FS, dir string) error {
 	d, err := fsys.OpenDir(dir)
 	if err != nil {
@@ -63,9 +64,9 @@ func SyncDir(fsys vfs.FS, dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// SyncFound makes the names in directories durable that a start has found. A process that has ended between a change and
-// its sync leaves names that the next one relies on, and that a power loss would take away. A missing directory is no error, nor is
-// a full disk, on which a node has to start.
+// SyncFound syncs directories that already exist at startup. If the previous process exited between changing a directory and
+// syncing it, this process would rely on entries that a power failure could still remove. A missing directory is not an error.
+// Neither is a full disk, because a node must be able to start on one.
 func SyncFound(fsys vfs.FS, dirs ...string) error {
 	for _, dir := range dirs {
 		if err := SyncDir(fsys, dir); err != nil && !errors.Is(err, fs.ErrNotExist) && !IsNoSpace(err) {
@@ -75,8 +76,8 @@ func SyncFound(fsys vfs.FS, dirs ...string) error {
 	return nil
 }
 
-// Reuse is fsys.ReuseForWrite as an operation that can be repeated. That renames the file
-// and then opens it; when only the second step failed, there is no old name any more.
+// Reuse is a form of fsys.ReuseForWrite that can be retried. ReuseForWrite renames the file and then opens it, so if only the
+// second step failed, a retry finds the file under its new name.
 func Reuse(fsys vfs.FS, oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fsys.ReuseForWrite(oldname, newname, category)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -88,7 +89,7 @@ func Reuse(fsys vfs.FS, oldname, newname string, category vfs.DiskWriteCategory)
 	return fsys.OpenReadWrite(newname, category)
 }
 
-// ReadFile returns at most limit bytes of a file. The error is that of the file system.
+// ReadFile returns at most limit bytes of a file. It returns errors of the file system unchanged.
 func ReadFile(fsys vfs.FS, path string, limit int64) ([]byte, error) {
 	f, err := fsys.Open(path)
 	if err != nil {
@@ -98,8 +99,7 @@ func ReadFile(fsys vfs.FS, path string, limit int64) ([]byte, error) {
 	return data, errors.Join(err, f.Close())
 }
 
-// ReplaceFile replaces a file as a whole and makes that durable: after a crash it has the
-// old contents or the new.
+// ReplaceFile replaces a file atomically and durably. After a crash, the file has either its old or its new contents.
 func ReplaceFile(fsys vfs.FS, path string, data []byte) error {
 	tmp := path + ".tmp"
 	if err := WriteFile(fsys, tmp, data); err != nil {
@@ -111,21 +111,20 @@ func ReplaceFile(fsys vfs.FS, path string, data []byte) error {
 	return SyncDir(fsys, fsys.PathDir(path))
 }
 
-// WriteFile writes a new file and makes its contents durable, but not its name.
+// WriteFile creates a file and syncs its contents, but not its directory entry.
 func WriteFile(fsys vfs.FS, path string, data []byte) error {
 	f, err := fsys.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(bytes.Clone(data)) // a File may change what it is given
+	_, err = f.Write(bytes.Clone(data)) // a vfs.File may modify the slice that it writes
 	if err == nil {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
 }
 
-// BytesBelow returns the size of all files below a directory. Files that disappear meanwhile count
-// nothing.
+// BytesBelow returns the total size of all files in a directory tree. It skips files that are removed during the walk.
 func BytesBelow(fsys vfs.FS, dir string) (bytes int64) {
 	names, err := fsys.List(dir)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// maxBackgroundFailures is after how many failed flushes and compactions in a row the engine
-// counts as broken: it retries without a pause.
+// maxBackgroundFailures is the number of consecutive failed flushes and compactions after which the store is fenced. The
+// engine would otherwise retry them forever, without a pause.
 const maxBackgroundFailures = 10
 
 // EngineLog is the logger and the event listener of an engine. It fences the store when the
@@ -24,19 +24,19 @@ const maxBackgroundFailures = 10
 type EngineLog struct {
 	Logger *slog.Logger
 	Fence  *Fence
-	Name   string // of the engine, for messages
-	Syncs  *Syncs // of the disk of the engine, which hears of stalls too
-	// OnChange is called after each flush and compaction; nil = none. It runs
-	// with locks of the engine held, so it must neither block nor call the engine.
+	Name   string // the engine's name in messages
+	Syncs  *Syncs // the statistics of the engine's disk, which also record write stalls
+	// OnChange, if not nil, is called after each flush and compaction. The engine holds its locks during the call, so OnChange
+	// must neither block nor call the engine.
 	OnChange func()
 
-	closing  <-chan struct{} // of the store; set by OpenEngine
-	failures atomic.Int32    // of background work, in a row
+	closing  <-chan struct{} // closed when the store closes; set by OpenEngine
+	failures atomic.Int32    // consecutive failures of background work
 	stalls   atomic.Int64
 	damaged  atomic.Pointer[string]
 }
 
-// DamagedFile returns the path of the file in which the engine has last met damage; "" if it has met none.
+// DamagedFile returns the path of the file in which corruption was most recently found, or "" if none was found.
 func (l *EngineLog) DamagedFile() string {
 	if path := l.damaged.Load(); path != nil {
 		return *path
@@ -44,7 +44,7 @@ func (l *EngineLog) DamagedFile() string {
 	return ""
 }
 
-// NoteDamage has DamagedFile name a file in which a check outside of the engine has met damage.
+// NoteDamage records that a check outside the engine found a corrupt file, so that DamagedFile returns its path.
 func (l *EngineLog) NoteDamage(path string) { l.damaged.Store(&path) }
 
 // Stalls returns how often writes had to wait for the engine.
@@ -56,8 +56,8 @@ func (l *EngineLog) Infof(format string, args ...any) { l.logf(slog.LevelDebug, 
 // Errorf implements pebble.Logger.
 func (l *EngineLog) Errorf(format string, args ...any) { l.logf(slog.LevelWarn, format, args) }
 
-// Fatalf implements pebble.Logger. The engine calls it to end the process. It may return instead,
-// since nothing reaches the disk and no call succeeds once the fence is down.
+// Fatalf implements pebble.Logger. The engine expects it to exit the process, but it trips the fence and returns. That is safe
+// because, once the store is fenced, nothing reaches the disk and no call succeeds.
 func (l *EngineLog) Fatalf(format string, args ...any) {
 	l.logf(slog.LevelError, format, args)
 	err := fmt.Errorf(format, args...)
@@ -109,16 +109,16 @@ func (l *EngineLog) backgroundDone(err error) {
 	}
 }
 
-// backgroundError is called for each failed flush, compaction or reading of statistics, which the engine retries at once.
+// backgroundError is called when a flush, a compaction or the collection of table statistics fails. The engine retries at once.
 func (l *EngineLog) backgroundError(err error) {
 	if l.Fence.Down() && readsStatistics() {
-		<-l.closing // or else a file that cannot be read keeps a processor busy until then
+		<-l.closing // block, or the retries of an unreadable file would keep a processor busy until Close
 	}
 	if l.Fence.Down() || errors.Is(err, base.ErrClosed) || errors.Is(err, pebble.ErrCancelledCompaction) {
 		runtime.Gosched()
 		return
 	}
-	l.Logger.Warn(l.Name+": background work failed", "error", err.Error()) // the error itself would print a stack
+	l.Logger.Warn(l.Name+": background work failed", "error", err.Error()) // logging err itself would print a stack trace
 	if pebble.IsCorruptionError(err) || !IsTransient(err) && l.failures.Add(1) >= maxBackgroundFailures {
 		l.Fence.Trip(Typed(l.Name+": background work", err))
 	}
@@ -130,8 +130,8 @@ func readsStatistics() bool {
 	return bytes.Contains(debug.Stack(), []byte(".(*DB).collectTableStats("))
 }
 
-// RecoverPanic is deferred around calls of an engine: bytes that are damaged but pass their
-// checksum may make it panic. It turns the panic into an ErrCorrupt.
+// RecoverPanic is deferred around calls into an engine, which may panic on corrupt data that passes its checksum. It turns the
+// panic into an error that wraps ErrCorrupt.
 func RecoverPanic(log *slog.Logger, what string, err *error) {
 	if r := recover(); r != nil {
 		log.Error("storage engine panicked", "during", what, "panic", r, "stack", string(debug.Stack()))

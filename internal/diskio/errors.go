@@ -36,12 +36,11 @@ func isAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
-// IsTransient reports whether err may pass by itself. A store waits for that; any other error
-// of a write is a failed disk.
+// IsTransient reports whether err is a shortage that may clear by itself. A store retries a write after such an error, and
+// treats any other write error as a disk failure.
 func IsTransient(err error) bool { return IsNoSpace(err) || IsExhausted(err) }
 
-// Pause waits before something is tried again. It returns false at once when one of the
-// channels is closed.
+// Pause sleeps for d and returns true. It returns false as soon as either channel is closed. The channels may be nil.
 func Pause(d time.Duration, closing, tripped <-chan struct{}) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -54,11 +53,11 @@ func Pause(d time.Duration, closing, tripped <-chan struct{}) bool {
 	return false
 }
 
-// RetryPause is the pause between two tries of an operation that IsExhausted.
+// RetryPause is the delay before retrying an operation that failed with an error for which IsExhausted is true.
 const RetryPause = 20 * time.Millisecond
 
-// Sync runs fn, one of the ways to sync a file. It is not retried after a failure: the kernel may have
-// dropped what was to be written.
+// Sync calls fn, which is one of a file's sync methods. It repeats fn only after EINTR. Any other failure must not be retried,
+// because the kernel may have dropped the unwritten data.
 func Sync(fn func() error) error { return restart(fn) }
 
 // restart runs a system call again if a signal has interrupted it.
@@ -70,7 +69,7 @@ func restart(fn func() error) error {
 	}
 }
 
-// Typed makes err match exactly one sentinel. what says what was being done.
+// Typed wraps err so that it matches exactly one sentinel error of package base. what describes the operation that failed.
 func Typed(what string, err error) error {
 	if err == nil {
 		return nil
@@ -95,7 +94,7 @@ func Typed(what string, err error) error {
 			"needed after restoring or running as root",
 			base.ErrInvalid, what, err)
 	case errno.Is(err, syscall.EROFS, syscall.EILSEQ),
-		errors.Is(err, fs.ErrExist), errno.Is(err, syscall.ENOTDIR, syscall.ELOOP): // something else is there, or a link that leads nowhere
+		errors.Is(err, fs.ErrExist), errno.Is(err, syscall.ENOTDIR, syscall.ELOOP): // a file or a broken link is in the way
 		return fmt.Errorf("%w: %s: %w", base.ErrInvalid, what, err)
 	}
 	return fmt.Errorf("%w: %s: %w", base.ErrUnavailable, what, err)

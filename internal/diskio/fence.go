@@ -2,25 +2,24 @@ package diskio
 
 import "context"
 
-// Fence is the state of a store or a node that has failed for good, and must not answer any more.
-// It never goes back.
+// Fence records that a store or a node has failed permanently and must stop serving. A tripped fence is never reset.
 type Fence struct {
-	ctx  context.Context // ends when the fence trips
+	ctx  context.Context // canceled when the fence trips
 	trip context.CancelCauseFunc
 }
 
-// NewFence returns one that has not tripped.
+// NewFence returns a Fence that has not tripped.
 func NewFence() *Fence {
 	ctx, trip := context.WithCancelCause(context.Background())
 	return &Fence{ctx, trip}
 }
 
-// Trip fences with a typed cause; only the first call counts.
+// Trip trips the fence. cause should wrap a sentinel error (see Typed). Only the first call has an effect.
 func (f *Fence) Trip(cause error) { f.trip(cause) }
 
-// Err returns the cause, or nil as long as all is well.
+// Err returns the cause with which the fence was tripped, or nil if it has not tripped.
 func (f *Fence) Err() error {
-	if !f.Down() { // without the lock that context.Cause takes
+	if !f.Down() { // fast path that avoids the lock in context.Cause
 		return nil
 	}
 	return context.Cause(f.ctx)
@@ -29,10 +28,10 @@ func (f *Fence) Err() error {
 // Down reports whether the fence has tripped.
 func (f *Fence) Down() bool { return f.ctx.Err() != nil }
 
-// Tripped is closed when the fence trips.
+// Tripped returns a channel that is closed when the fence trips.
 func (f *Fence) Tripped() <-chan struct{} { return f.ctx.Done() }
 
-// Until returns a context that also ends when the fence trips.
+// Until returns a child of ctx that is also canceled when the fence trips.
 func (f *Fence) Until(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(f.ctx, cancel)

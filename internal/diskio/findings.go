@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// repairMemory is how long a repair is reported: its cause, such as a job that removes old files, needs a person.
+// repairMemory is how long a repair stays reported. An operator must still fix its cause, such as a job that removes old files.
 const repairMemory = time.Hour
 
-// Finding is a file that a Patrol cannot repair. The zero Finding is none.
+// Finding describes a faulty file that the scrubber (Patrol) cannot repair. The zero Finding means that there is no fault.
 type Finding struct {
 	Path  string
 	Fault Fault
 }
 
-// Fault describes the defect of a file, as the predicate of a sentence.
+// Fault describes what is wrong with a file. Its text completes a sentence that starts with the file's path.
 type Fault string
 
 // The faults of files.
@@ -27,10 +27,10 @@ const (
 	FaultUnreadable Fault = "cannot be read"
 )
 
-// Findings are the results of the patrols of a node. The zero value has none. All methods may be called concurrently.
+// Findings collects the results of all scrubbers of a node. The zero value is empty. It is safe for concurrent use.
 type Findings struct {
-	mu         sync.Mutex         // protects all below
-	open       map[string]Finding // by the check that has made them
+	mu         sync.Mutex         // protects the fields below
+	open       map[string]Finding // unresolved findings, by the name of the check that reported them
 	repaired   string
 	repairedAt time.Time
 }
@@ -47,7 +47,7 @@ func (f *Findings) set(check string, found Finding) {
 	}
 }
 
-// First returns one of the findings, the same as long as they do not change.
+// First returns one unresolved finding, or the zero Finding. It returns the same one as long as the findings do not change.
 func (f *Findings) First() Finding {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -63,7 +63,7 @@ func (f *Findings) noteRepair(path string) {
 	f.repaired, f.repairedAt = path, time.Now()
 }
 
-// Repaired returns the path of the file that was repaired last; "" if none was within an hour.
+// Repaired returns the path of the most recently repaired file, or "" if none was repaired in the last hour.
 func (f *Findings) Repaired() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

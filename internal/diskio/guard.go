@@ -7,39 +7,35 @@ import (
 	"time"
 )
 
-// GuardConfig says how a store treats errors of its disk. The zero value of each field but Fence
-// is usable.
+// GuardConfig configures how a store handles errors of its disk. Only Fence is required.
 type GuardConfig struct {
 	Fence *Fence // tripped by the first failure of the disk
-	// WaitForSpace makes writes wait on a full disk. Without it a full disk is a failed one.
+	// WaitForSpace makes writes wait on a full disk. Otherwise a full disk counts as a disk failure.
 	WaitForSpace bool
-	// Relieve is called for a write that finds no space, and reports whether it has made some: the
-	// write is tried again at once. mayWait says that the write could wait instead. nil makes none.
+	// Relieve, if not nil, is called when a write finds the disk full. It reports whether it has freed some space, in which
+	// case the write is retried at once. mayWait is true if the write could wait for space instead.
 	Relieve func(mayWait bool) bool
-	// SpaceInterval is the pause between two tries on a full disk.
+	// SpaceInterval is the delay between two attempts on a full disk.
 	SpaceInterval time.Duration
-	// WriteTimeout and ReadTimeout bound how long an operation is retried; 0 is no bound.
+	// WriteTimeout and ReadTimeout limit how long an operation is retried. Zero means no limit.
 	WriteTimeout, ReadTimeout time.Duration
-	// OnWait is called when writes wait, have stopped waiting, or have used up the budget. It
-	// must not block.
+	// OnWait is called when writes start or stop waiting, and when they exceed the budget (see SetBudget). It must not block.
 	OnWait func()
 }
 
-// Guard runs the operations of a store on its disk. It retries those that fail because the process has
-// no file descriptors, memory or space left. Any other failure of a write trips the fence, and no later
-// operation reaches the disk. All methods may be called concurrently.
+// Guard runs the disk operations of a store. It retries those that fail for lack of file descriptors, memory or disk space.
+// Any other failure of a write trips the fence, after which no write reaches the disk. It is safe for concurrent use.
 type Guard struct {
 	GuardConfig
 	syncs Syncs
-	// retries says whether failed operations are retried: not before the store is open, nor
-	// while it is closing.
+	// retries is whether failed operations are retried. It is false while the store is opening or closing.
 	retries atomic.Bool
-	closing context.Context // ends with Release
+	closing context.Context // canceled by Release
 	release context.CancelFunc
 	budget  atomic.Int64 // bytes that may be written before OnWait is called
 	waiting atomic.Int32 // writes that are being retried
 	reason  atomic.Pointer[error]
-	memory  sync.Pool // of *[unsyncedPartBytes]byte, for what the files have not synced
+	memory  sync.Pool // of *[unsyncedPartBytes]byte, the buffers of Unsynced
 }
 
 // NewGuard returns a Guard that does not retry yet.
@@ -55,25 +51,26 @@ func NewGuard(cfg GuardConfig) *Guard {
 	return g
 }
 
-// Retry says whether operations are retried from now on.
+// Retry turns the retrying of failed operations on or off.
 func (g *Guard) Retry(on bool) { g.retries.Store(on) }
 
-// Release ends all waiting, since the store is closing.
+// Release makes all waiting operations return. The store calls it when it closes.
 func (g *Guard) Release() { g.release() }
 
-// Syncs returns how long syncs take.
+// Syncs returns the latency statistics of the disk's syncs.
 func (g *Guard) Syncs() *Syncs { return &g.syncs }
 
 // SetBudget sets how many bytes may be written before OnWait is called.
 func (g *Guard) SetBudget(bytes int64) { g.budget.Store(bytes) }
 
+// spend deducts written bytes from the budget.
 func (g *Guard) spend(bytes int) {
 	if g.budget.Add(-int64(bytes)) < 0 {
 		g.OnWait()
 	}
 }
 
-// Waiting returns the error for which writes are being retried; nil if none is.
+// Waiting returns the error for which writes are currently being retried, or nil if no write is waiting.
 func (g *Guard) Waiting() error {
 	if g.waiting.Load() == 0 {
 		return nil
@@ -81,8 +78,8 @@ func (g *Guard) Waiting() error {
 	return *g.reason.Load()
 }
 
-// Write runs an operation that changes the disk and can be repeated. It reports whether that
-// succeeded; if not, the fence is down.
+// Write runs fn, an operation that changes the disk and is safe to retry. It reports whether fn succeeded. If not, the fence
+// has tripped.
 func (g *Guard) Write(op, name string, fn func() error) bool {
 	if g.Fence.Down() {
 		return false
@@ -90,7 +87,7 @@ func (g *Guard) Write(op, name string, fn func() error) bool {
 	return g.check(op, name, g.persist(fn(), fn))
 }
 
-// persist repeats fn, which has returned err, for as long as that may pass.
+// persist retries fn, whose first attempt returned err, for as long as its error is transient. It returns the last error.
 func (g *Guard) persist(err error, fn func() error) error {
 	for IsNoSpace(err) && g.Relieve(g.WaitForSpace && g.retries.Load()) {
 		err = fn()
@@ -101,12 +98,12 @@ func (g *Guard) persist(err error, fn func() error) error {
 	return err
 }
 
-// Once is Write for what must not be repeated.
+// Once is like Write, for an operation that must not be retried.
 func (g *Guard) Once(op, name string, fn func() error) bool {
 	return !g.Fence.Down() && g.check(op, name, fn())
 }
 
-// check trips the fence if an operation has failed for good.
+// check trips the fence if err, the final result of an operation, is not nil. It reports whether the operation succeeded.
 func (g *Guard) check(op, name string, err error) bool {
 	if err != nil {
 		g.Fence.Trip(Typed("the disk failed: "+op+" "+name, err))
@@ -114,10 +111,10 @@ func (g *Guard) check(op, name string, err error) bool {
 	return err == nil
 }
 
-// Sync runs one of the ways to sync a file. A sync is never just repeated: after a failed fsync the kernel
-// may have dropped the dirty pages. Some file systems, such as NFS, report a full disk only then. If
-// rewrite is not nil, it writes again what was written since the last sync, and the file is
-// synced anew as soon as there is space.
+// Sync calls fn, which is one of a file's sync methods, and reports success as Write does. A failed sync is never simply
+// retried, because the kernel may have dropped the dirty pages. But some file systems, such as NFS, report a full disk only on
+// fsync. In that case Sync waits for space, calls rewrite, and syncs again. rewrite must repeat all writes since the last sync.
+// If it is nil, the failure trips the fence.
 func (g *Guard) Sync(name string, fn, rewrite func() error) bool {
 	if g.Fence.Down() {
 		return false
@@ -134,7 +131,7 @@ func (g *Guard) Sync(name string, fn, rewrite func() error) bool {
 	return g.check("sync", name, err)
 }
 
-// Read runs an operation that changes nothing. Its error is returned and does not fence.
+// Read runs an operation that does not change the disk. A failure is returned to the caller and does not trip the fence.
 func (g *Guard) Read(fn func() error) error {
 	err := fn()
 	if err != nil && IsExhausted(err) && g.retries.Load() {
@@ -143,8 +140,10 @@ func (g *Guard) Read(fn func() error) error {
 	return err
 }
 
+// passes reports whether a write that failed with err should be retried.
 func (g *Guard) passes(err error) bool { return IsExhausted(err) || g.WaitForSpace && IsNoSpace(err) }
 
+// retryWrite retries a write that has failed with err, and makes the wait visible to Waiting.
 func (g *Guard) retryWrite(err error, fn func() error) error {
 	note := func(err error) {
 		g.reason.Store(&err)
@@ -158,8 +157,8 @@ func (g *Guard) retryWrite(err error, fn func() error) error {
 	return err
 }
 
-// retry repeats fn, which has failed, until it succeeds, fails for good, or waiting ends. The first repetition comes
-// without a pause, since the caller may hold locks of an engine.
+// retry repeats fn, which has failed, until it succeeds, fails permanently or times out, or the store closes or is fenced. It
+// calls note before each pause. The first retry is immediate, because the caller may hold locks of the engine.
 func (g *Guard) retry(fn func() error, passes func(error) bool, timeout time.Duration, note func(error)) error {
 	err := fn()
 	for began := time.Now(); err != nil && passes(err) && (timeout == 0 || time.Since(began) < timeout); err = fn() {

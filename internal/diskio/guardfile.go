@@ -10,31 +10,31 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// guardFile is a file of GuardFS that can be written.
+// guardFile is a file that GuardFS has opened for writing.
 type guardFile struct {
 	vfs.File
 	g    *GuardFS
 	name string
-	// table says that this is a data file, compaction that a compaction writes it. A data file
-	// that was half written at the failure gets errors, so that the engine writes it anew, to
-	// memory. All other files get success.
+	// table is true for a data file, and compaction is true if a compaction writes it. After a disk failure, operations on a
+	// partly written table return errors, so that the engine writes the table again, this time to memory. Operations on all
+	// other files report success.
 	table, compaction bool
 	backoff           *CompactionBackoff
-	manifest, log     *fileDigest // nil: the file is not of that kind
-	// unsynced is what was written of a file that is no table. size is where Write goes on.
+	manifest, log     *fileDigest // the running digest for the seal; nil unless the file is of that kind
+	// unsynced holds the writes since the last sync, and size is the offset of the next Write. Tables use neither.
 	unsynced Unsynced
 	size     int64
-	// buffer has the latest writes to a table; nil if all are in the file.
+	// buffer holds the latest writes to a table. It is nil if all writes have been passed to the file.
 	buffer *bufio.Writer
-	// job is nil unless the writer of a table may rest. pieceBegan is when its last rest ended.
+	// job is nil unless the writes of this table are throttled (see TablePace). pieceBegan is when the last pause ended.
 	job        *tableJob
 	pieceBegan time.Time
-	// abandoned is why a table could not be written or synced. The file is closed then, since the engine leaves it open, and a
-	// removed file that is open keeps its space.
+	// abandoned is the error with which a table could not be written or synced. The file is closed when abandoned is set,
+	// because the engine leaves it open, and a removed file keeps its disk space while it is open.
 	abandoned error
 }
 
-// afterFailure is the result of every operation after the disk has failed.
+// afterFailure returns the result that every operation on the file has once the disk has failed.
 func (f *guardFile) afterFailure() error {
 	if f.table {
 		return f.g.Fence.Err()
@@ -65,9 +65,10 @@ func (f *guardFile) WriteAt(p []byte, off int64) (int, error) {
 	return f.write(p, func(done int) (int, error) { return f.File.WriteAt(p[done:], off+int64(done)) })
 }
 
+// write writes p through the Guard. It calls rest to write p[done:], so that a retry continues after a partial write.
 func (f *guardFile) write(p []byte, rest func(done int) (int, error)) (int, error) {
 	if f.compaction && f.g.closing.Err() != nil {
-		return 0, fmt.Errorf("%w: compaction", base.ErrClosed) // Close does not wait for compactions
+		return 0, fmt.Errorf("%w: compaction", base.ErrClosed) // abort, so that closing the store need not wait for the compaction
 	}
 	if f.abandoned != nil {
 		return 0, f.abandoned
@@ -89,7 +90,7 @@ func (f *guardFile) write(p []byte, rest func(done int) (int, error)) (int, erro
 	return len(p), nil
 }
 
-// sync syncs the file. Only a table gets an error, and is given up then.
+// sync flushes the buffer and calls fn to sync the file. It returns an error only for a table, which is then abandoned.
 func (f *guardFile) sync(fn func() error) error {
 	if err := f.flush(); err != nil {
 		return err
@@ -97,7 +98,7 @@ func (f *guardFile) sync(fn func() error) error {
 	return f.abandon(f.syncAndSeal(fn))
 }
 
-// abandon gives up the file unless err is nil, and returns the first such error.
+// abandon closes the file and marks it as abandoned, unless err is nil. It returns the first error that it was given.
 func (f *guardFile) abandon(err error) error {
 	if err != nil && f.abandoned == nil {
 		f.abandoned = err
@@ -106,8 +107,8 @@ func (f *guardFile) abandon(err error) error {
 	return f.abandoned
 }
 
-// syncAndSeal syncs the file, and then records the length of a manifest in the seal before the engine
-// may go on. A failure fences, but for a data file that finds no space: the engine writes it anew.
+// syncAndSeal syncs the file. For a manifest, it also records the synced length in the seal before it returns to the engine.
+// A failure trips the fence, except when a table runs out of space: the engine then writes that table again.
 func (f *guardFile) syncAndSeal(fn func() error) error {
 	if f.table && f.g.WaitForSpace && f.g.retries.Load() {
 		return f.syncTable(fn)
@@ -123,6 +124,7 @@ func (f *guardFile) syncAndSeal(fn func() error) error {
 	return f.afterFailure()
 }
 
+// syncTable syncs a table. On a full disk it returns the error instead of tripping the fence.
 func (f *guardFile) syncTable(fn func() error) (full error) {
 	ok := f.g.Sync(f.name, func() error {
 		err := fn()
@@ -135,14 +137,14 @@ func (f *guardFile) syncTable(fn func() error) (full error) {
 	if !ok {
 		return f.afterFailure()
 	}
-	if full != nil { // the engine begins a flush again at once
+	if full != nil { // pause here, because the engine retries a failed flush at once
 		f.backoff.giveUp()
 		Pause(f.g.SpaceInterval, f.g.closing.Done(), f.g.Fence.Tripped())
 	}
 	return full
 }
 
-// synced notes that all of the file is durable now.
+// synced records that the whole file is durable, if err, the result of a sync, is nil. It returns err.
 func (f *guardFile) synced(err error) error {
 	if err == nil {
 		f.unsynced.Synced()
@@ -170,8 +172,8 @@ func (f *guardFile) SyncTo(length int64) (full bool, err error) {
 	return full, err
 }
 
-// preallocateShare is how much free space there must be to preallocate a part of it. The engine asks for the
-// whole size of each log, and several logs that are nearly empty would fill a small disk, or the reserve.
+// preallocateShare limits preallocation: the free space must be at least this multiple of the requested length. The engine
+// preallocates the full size of each log, so several nearly empty logs could fill a small disk, or use up the reserve.
 const preallocateShare = 16
 
 // Preallocate implements vfs.File. It is only advice to the file system.
@@ -185,7 +187,8 @@ func (f *guardFile) Preallocate(offset, length int64) error {
 	return nil
 }
 
-// Stat implements vfs.File. The engine asks for the size of a log that it reuses, and would end the process at an error.
+// Stat implements vfs.File. It never fails, because the engine treats a failed Stat of a reused log as fatal. A failure trips
+// the fence instead, and Stat returns a dummy result.
 func (f *guardFile) Stat() (info vfs.FileInfo, err error) {
 	if f.g.Write("stat", f.name, func() error { info, err = f.File.Stat(); return err }) {
 		return info, nil
@@ -198,7 +201,7 @@ func (f *guardFile) Close() error {
 	if err := f.flush(); err != nil {
 		return err
 	}
-	if f.log != nil { // a cut at the end of this log would leave a gap before the writes of the next
+	if f.log != nil { // seal the final length: truncating this log would leave a gap before the writes in the next log
 		if _, r := f.g.Seal.latest(); r.size > 0 {
 			f.g.sealLog(r, false)
 		}

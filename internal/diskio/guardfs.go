@@ -19,30 +19,29 @@ import (
 
 // GuardFS is the file system of an engine. It turns a failed disk into a tripped fence.
 //
-// Pebble expects that the process ends when its log or manifest cannot be written: it panics with
-// locks held, or retries for ever. So it never sees such an error. After the first
-// failure nothing reaches the disk, which keeps the state it had, as after a power cut. What the
-// engine still writes goes to a file system in memory and succeeds, so that the engine can be
-// closed in good order. The store asks the fence before it answers a call.
+// Pebble expects the process to exit when its log or manifest cannot be written: it panics with locks held, or retries
+// forever. GuardFS therefore hides such errors from it. After the first failure nothing reaches the disk, which keeps its state
+// as after a power failure. The engine's further writes go to an in-memory file system and succeed, so that the engine can be
+// closed cleanly. The store checks the fence before it responds to a call.
 type GuardFS struct {
 	vfs.FS
 	*Guard
 	memory *vfs.MemFS
-	// Dir is the lock of the directory and tells whether that was replaced. Seal records the
-	// syncs of manifests and logs. Both are set before the engine is opened; nil: there is none.
+	// Dir is the lock of the directory, which also detects that the directory was replaced. Seal records the syncs of manifests
+	// and logs. Both are set before the engine is opened, and either may be nil.
 	Dir  *DirLock
 	Seal *Seal
-	// Backoff is set before the engine is opened, or nil.
+	// Backoff, if not nil, aborts compactions on a full disk. It is set before the engine is opened.
 	Backoff *CompactionBackoff
-	// Pace is set before the engine is opened, or nil.
+	// Pace, if not nil, throttles flushes and compactions. It is set before the engine is opened.
 	Pace *TablePace
 	// Hold postpones compactions that are not worth their cost yet.
 	Hold CompactionHold
-	// Unreadable hears of the errors with which data files are read.
+	// Unreadable records the data file that the disk most recently failed to read.
 	Unreadable Unreadable
 
 	engine  EngineConfig // set by OpenEngine
-	opening atomic.Bool  // compactions are canceled meanwhile
+	opening atomic.Bool  // true during OpenEngine, when compactions are canceled
 	orphans orphans
 	buffers sync.Pool // of *bufio.Writer, for tables
 }
@@ -58,14 +57,14 @@ func NewGuardFS(inner vfs.FS, cfg GuardConfig) *GuardFS {
 	return &GuardFS{FS: inner, Guard: NewGuard(cfg), memory: vfs.NewMem()}
 }
 
-// CheckMoved fences the store if its directory was replaced: its names belong to another store.
+// CheckMoved fences the store if its directory was moved or replaced, because its paths may then lead to another store's files.
 func (g *GuardFS) CheckMoved() {
 	if err := g.Dir.Moved(); err != nil {
 		g.Fence.Trip(err)
 	}
 }
 
-// open opens a file to be written; on a failed disk, one in memory.
+// open calls fn to open a file for writing. If the disk has failed, it returns an in-memory file instead.
 func (g *GuardFS) open(op, name string, category vfs.DiskWriteCategory, fn func() (vfs.File, error)) (vfs.File, error) {
 	g.CheckMoved()
 	var f vfs.File
@@ -93,7 +92,7 @@ func isCompaction(category vfs.DiskWriteCategory) bool {
 	return category == compactionCategory || category == blobRewriteCategory
 }
 
-// backoffOf returns the back-off of the files of a category; nil if these wait for space.
+// backoffOf returns the backoff for files of a category, or nil if their writes wait for space without a limit.
 func (g *GuardFS) backoffOf(category vfs.DiskWriteCategory) *CompactionBackoff {
 	if isCompaction(category) {
 		return g.Backoff
@@ -123,7 +122,7 @@ func (g *GuardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 		return nil, fmt.Errorf("%w: opening: %w", base.ErrClosed, pebble.ErrCancelledCompaction)
 	}
 	if isCompaction(category) && g.Fence.Down() {
-		// A compaction after a failure is of no use and would fill the memory.
+		// After a disk failure, a compaction is useless and its output would fill the memory. Block it until the store closes.
 		<-g.closing.Done()
 		return nil, g.Fence.Err()
 	}
@@ -135,7 +134,7 @@ func (g *GuardFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opt
 	return g.open("open", name, "", func() (vfs.File, error) { return g.FS.OpenReadWrite(name, category, opts...) })
 }
 
-// ReuseForWrite implements vfs.FS. The old file may have been removed to gain space.
+// ReuseForWrite implements vfs.FS. It creates a new file if the old one was removed to free space.
 func (g *GuardFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return g.open("reuse", newname, "", func() (vfs.File, error) {
 		f, err := Reuse(g.FS, oldname, newname, category)
@@ -164,8 +163,8 @@ func (g *GuardFS) Open(name string, opts ...vfs.OpenOption) (f vfs.File, err err
 	return f, err
 }
 
-// List implements vfs.FS. While the engine opens, a failure fences and is not returned: an engine that gives up after its
-// first flush frees memory that its goroutines still use, and these panic.
+// List implements vfs.FS. While the engine is opening, a failure trips the fence and is not returned. If pebble.Open failed
+// after its first flush, it would free memory that its goroutines still use, and they would panic.
 func (g *GuardFS) List(dir string) ([]string, error) {
 	names, err := g.FS.List(dir)
 	if g.opening.Load() && IsUnreadable(err) {
@@ -185,7 +184,8 @@ func (g *GuardFS) Stat(name string) (vfs.FileInfo, error) {
 	return g.FS.Stat(name)
 }
 
-// OpenDir implements vfs.FS. A directory is opened to be synced, so that counts as a write, unless the directory is missing.
+// OpenDir implements vfs.FS. The engine opens a directory in order to sync it, so a failure trips the fence like a failed write.
+// A missing directory is only reported to the caller.
 func (g *GuardFS) OpenDir(name string) (f vfs.File, missing error) {
 	opened := g.Write("open", name, func() (err error) {
 		if f, err = g.FS.OpenDir(name); errors.Is(err, fs.ErrNotExist) {
@@ -231,7 +231,7 @@ func (g *GuardFS) Rename(oldname, newname string) error {
 	return nil
 }
 
-// Link implements vfs.FS. Its errors are left to the caller, who may copy instead.
+// Link implements vfs.FS. A failure does not trip the fence, because the caller may copy the file instead.
 func (g *GuardFS) Link(oldname, newname string) error {
 	if g.Fence.Down() {
 		return g.Fence.Err()
@@ -239,7 +239,7 @@ func (g *GuardFS) Link(oldname, newname string) error {
 	return g.FS.Link(oldname, newname)
 }
 
-// MkdirAll implements vfs.FS. Directories are only made while opening.
+// MkdirAll implements vfs.FS. It is not retried, because the engine creates directories only while it is opening.
 func (g *GuardFS) MkdirAll(dir string, perm os.FileMode) error {
 	if g.Fence.Down() {
 		return g.memory.MkdirAll(dir, perm)

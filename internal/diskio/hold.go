@@ -9,7 +9,7 @@ type CompactionHold struct {
 	lifted atomic.Int32
 }
 
-// Set starts or ends the hold. A waiting compaction starts within retryCompaction of its end.
+// Set starts or ends the hold. After the hold ends, a waiting compaction starts within retryCompaction.
 func (h *CompactionHold) Set(on bool) { h.on.Store(on) }
 
 // Lift suspends the hold until restore is called. A manual compaction needs that, because it queues behind automatic ones.

@@ -14,37 +14,37 @@ import (
 
 const (
 	hugePage = 2 << 20
-	// minHugeMemTable is the size of memtables from which huge pages are worth asking for.
+	// minHugeMemTable is the smallest memtable size for which huge pages are worthwhile.
 	minHugeMemTable = 8 << 20
-	// looksPerMemTable is how often the place of the newest value is looked at while a memtable is filled.
+	// looksPerMemTable is how many times the address of the newest value is sampled while one memtable fills.
 	looksPerMemTable = 256
-	// arenaPerWritten bounds how much memory of a memtable a written byte takes: small entries take
-	// several times their size.
+	// arenaPerWritten is an upper bound on the memtable memory used per written byte. Small entries take several times their
+	// size.
 	arenaPerWritten = 8
-	// lateShare is the part of a memtable, one in so many, that may be written while some write to the one
-	// before it has yet to end.
+	// lateShare bounds the overlap of two memtables: a write to the previous memtable may still be running until 1/lateShare of
+	// the new one is filled.
 	lateShare = 16
 )
 
-// HugePages asks the system for huge pages under the memtables of an engine. Keys are inserted all over a
-// memtable, and with small pages much of that time is spent on finding the memory. The engine allocates its
-// memtables by itself and fills them from their beginning, so their place is learned from where it puts values.
+// HugePages asks the kernel to back the memtables of an engine with huge pages. Inserts touch memory all over a memtable, so
+// with small pages much of their time goes to TLB misses. The engine allocates its memtables itself and does not expose their
+// addresses. But it fills each from the start, so HugePages infers their location from the addresses of newly written values.
 //
-// That is for memtables outside the heap of Go, as they are in programs that are built with cgo.
+// This works only for memtables outside the Go heap, which requires a build with cgo.
 type HugePages struct {
-	db      *pebble.DB // nil: memtables have small pages
-	size    uintptr    // of a memtable, once the engine has written a few
+	db      *pebble.DB // nil if huge pages are not requested
+	size    uintptr    // the configured memtable size, which the first few memtables do not reach
 	written atomic.Int64
-	next    atomic.Int64 // value of written at which to look again
+	next    atomic.Int64 // the value of written at which to take the next sample
 
 	mu          sync.Mutex // protects the fields below
-	seen, began int64      // values of written: at the last look, and when the newest memtable was found
-	first, last uintptr    // the least and the greatest place that was found in the newest memtable
-	former      uintptr    // first of the memtable before it
-	least       uintptr    // what the newest memtable has at least
+	seen, began int64      // the values of written at the last sample, and when the newest memtable was detected
+	first, last uintptr    // the lowest and highest address sampled in the newest memtable
+	former      uintptr    // the lowest address sampled in the previous memtable
+	least       uintptr    // a lower bound on the size of the newest memtable
 }
 
-// Watch begins with an engine that was just opened.
+// Watch attaches h to an engine that was just opened.
 func (h *HugePages) Watch(db *pebble.DB, memTableBytes int64) {
 	if memTableBytes >= minHugeMemTable {
 		h.db, h.size = db, uintptr(memTableBytes)
@@ -63,18 +63,18 @@ func (h *HugePages) Wrote(b *pebble.Batch) {
 	defer h.mu.Unlock()
 	if at := placeOf(h.db, b); at != 0 && written > h.seen {
 		if start, end := h.found(at, written); start < end {
-			// This is advice. Without huge pages the memtable works as well.
+			// The error is ignored, because the memtable also works without huge pages.
 			_, _, _ = syscall.Syscall(syscall.SYS_MADVISE, start, end-start, syscall.MADV_HUGEPAGE)
 		}
 		h.next.Store(written + int64(h.size)/looksPerMemTable)
 	}
 }
 
-// found notes the place of the newest value. If that is in another memtable than the last one, it returns the memory
-// that is worth huge pages. The engine makes no memtable smaller than the one before it, and one that follows a full
-// one has twice its size, up to the configured one.
+// found records at, the address of the newest value. If the address is in a new memtable, found returns the memory range that
+// should get huge pages, and otherwise an empty range. It estimates the size of the new memtable from two rules of the engine: a
+// memtable is never smaller than its predecessor, and a full one is followed by one of twice the size, up to the configured size.
 func (h *HugePages) found(at uintptr, written int64) (start, end uintptr) {
-	taken := arenaPerWritten * uintptr(written-h.seen) // since the last look
+	taken := arenaPerWritten * uintptr(written-h.seen) // the most memory that can have been used since the last sample
 	since := uintptr(written - h.began)
 	h.seen = written
 	if h.first <= at+taken && at < h.first+h.size {
@@ -82,7 +82,7 @@ func (h *HugePages) found(at uintptr, written int64) (start, end uintptr) {
 		return 0, 0
 	}
 	if h.former <= at && at < h.former+h.size && since < h.size/lateShare {
-		return 0, 0 // this write began before the newest memtable did
+		return 0, 0 // a late write to the previous memtable
 	}
 	filled := min(h.last-h.first, arenaPerWritten*since)
 	if full := uintptr(1) << bits.Len64(uint64(filled)); filled >= full-full/16 {
@@ -96,7 +96,7 @@ func (h *HugePages) found(at uintptr, written int64) (start, end uintptr) {
 	return (at + hugePage - 1) &^ (hugePage - 1), (at + h.least - taken) &^ (hugePage - 1)
 }
 
-// placeOf returns where the engine has put the first value of a batch; 0 if that is unknown.
+// placeOf returns the address at which the engine has stored the first value of a batch, or 0 if it is unknown.
 func placeOf(db *pebble.DB, b *pebble.Batch) uintptr {
 	r := b.Reader()
 	kind, key, _, ok, err := r.Next()
@@ -107,7 +107,7 @@ func placeOf(db *pebble.DB, b *pebble.Batch) uintptr {
 	if err != nil {
 		return 0
 	}
-	at := uintptr(unsafe.Pointer(unsafe.SliceData(value))) //nolint:gosec // a number for the system, never a pointer again
+	at := uintptr(unsafe.Pointer(unsafe.SliceData(value))) //nolint:gosec // only passed to madvise, never converted back to a pointer
 	if closer.Close() != nil || len(value) == 0 {
 		return 0
 	}

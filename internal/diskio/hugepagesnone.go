@@ -4,10 +4,10 @@ package diskio
 
 import "github.com/cockroachdb/pebble/v2"
 
-// HugePages does nothing here: memtables are on the heap of Go, or the system takes no such advice.
+// HugePages does nothing in this build: either memtables are on the Go heap, or the system cannot be asked for huge pages.
 type HugePages struct{}
 
-// Watch begins with an engine that was just opened.
+// Watch attaches h to an engine that was just opened.
 func (h *HugePages) Watch(*pebble.DB, int64) {}
 
 // Wrote is called after a batch was applied, and before it is released.

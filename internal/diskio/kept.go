@@ -12,18 +12,18 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Kept remembers the small files that only a start reads, so that a running node can write them anew if they are removed or
-// damaged. The zero value has none. All methods may be called concurrently.
+// Kept caches the contents of small files that are read only at startup, such as IDENTITY, so that a running node can rewrite
+// them if they are removed or corrupted. The zero value is empty. It is safe for concurrent use.
 type Kept struct {
 	files sync.Map // of *keptFile, by path
 }
 
-// keptFile is a small file with a second copy.
+// keptFile is a small file that has a second copy on disk (see ReplaceTwice).
 type keptFile struct {
 	fsys vfs.FS
 	path string
-	turn chan struct{}          // has an element while the file is being written
-	data atomic.Pointer[[]byte] // nil during a write, and after one that has failed
+	turn chan struct{}          // a semaphore, held while the file is being written
+	data atomic.Pointer[[]byte] // the expected contents; nil during a write and after a failed write
 }
 
 func newKeptFile(fsys vfs.FS, path string) *keptFile {
@@ -37,7 +37,7 @@ func (k *Kept) Keep(fsys vfs.FS, path string, data []byte) {
 	k.files.LoadOrStore(path, f)
 }
 
-// Replace is ReplaceTwice that remembers the contents.
+// Replace writes a file and its copy with ReplaceTwice, and remembers the contents.
 func (k *Kept) Replace(fsys vfs.FS, path string, data []byte) error {
 	known, _ := k.files.LoadOrStore(path, newKeptFile(fsys, path))
 	f := known.(*keptFile)
@@ -51,7 +51,7 @@ func (k *Kept) Replace(fsys vfs.FS, path string, data []byte) error {
 	return err
 }
 
-// Mend writes the files anew that have other contents on the disk, and calls report for each.
+// Mend rewrites each file that differs on disk from its remembered contents, and calls report with the result of each rewrite.
 func (k *Kept) Mend(report func(path string, err error)) {
 	for _, value := range k.files.Range {
 		f := value.(*keptFile)
@@ -60,7 +60,7 @@ func (k *Kept) Mend(report func(path string, err error)) {
 			continue
 		}
 		f.turn <- struct{}{}
-		if f.data.Load() == data { // else a write was the cause
+		if f.data.Load() == data { // otherwise a concurrent Replace caused the difference
 			err := MakeDir(f.fsys, f.fsys.PathDir(f.path))
 			if err == nil {
 				err = ReplaceTwice(f.fsys, f.path, *data)

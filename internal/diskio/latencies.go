@@ -7,18 +7,17 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// latencyWindow counts how long things took, in the present period and in the one before. The zero
-// latencies is ready for use.
+// latencyWindow is a histogram of the latencies in the current and the previous period. The zero value is ready for use.
 type latencyWindow struct {
 	counts [2][base.LatencyBuckets]atomic.Int64
-	now    atomic.Int32 // which of the two is the present
+	now    atomic.Int32 // the index in counts of the current period
 }
 
 func (l *latencyWindow) observe(took time.Duration) {
 	l.counts[l.now.Load()][base.LatencyBucket(took)].Add(1)
 }
 
-// rotate begins another period and drops the one before the last.
+// rotate starts a new period, and discards the samples of the oldest one.
 func (l *latencyWindow) rotate() {
 	next := 1 - l.now.Load()
 	for i := range l.counts[next] {
@@ -27,7 +26,7 @@ func (l *latencyWindow) rotate() {
 	l.now.Store(next)
 }
 
-// p99 returns what 99 of 100 did not exceed, by at most a quarter too high; 0 if there was none.
+// p99 returns the 99th percentile, overestimated by at most a quarter, or 0 if there are no samples.
 func (l *latencyWindow) p99() time.Duration {
 	if i := l.p99Bucket(1); i >= 0 {
 		return base.LatencyBound(i)

@@ -20,26 +20,24 @@ const LockFile = "LOCK"
 
 // DirLock is the lock of a directory that a store has open. There are two locks:
 //
-//   - flock on the directory itself. It belongs to the open file, so no other
-//     descriptor of the process can release it, and there is no file that
-//     could be removed. It follows the inode through links and bind mounts.
-//   - a lock on the file LOCK in it. It keeps out the first release, which knows no other,
-//     and it is the only lock on file systems without flock on directories, such as NFS.
+//   - An flock on the directory itself. It belongs to the open file, so closing another descriptor cannot release it, and
+//     there is no lock file that could be removed. It follows the inode through links and bind mounts.
+//   - A lock on the file LOCK in the directory. It excludes the first release, which takes only this lock. It is also the
+//     only lock on file systems that do not support flock on directories, such as NFS.
 //
-// A file system in memory has only the second.
+// An in-memory file system has only the second lock.
 type DirLock struct {
 	path string
-	dir  *os.File    // nil: the file system has no flock on directories
-	info fs.FileInfo // of the directory that is locked; nil: not on a disk
+	dir  *os.File    // nil if the file system does not support flock on directories
+	info fs.FileInfo // identifies the locked directory; nil on an in-memory file system
 	file io.Closer
 }
 
-// OnDisk reports whether fsys, however often wrapped, is that of the operating system.
+// OnDisk reports whether fsys is the operating system's file system, or a wrapper around it.
 func OnDisk(fsys vfs.FS) bool { return vfs.Root(fsys) == vfs.Default }
 
-// Locate creates a directory if it is missing and returns its absolute path without
-// symbolic links, which stays right when the process changes its working directory or
-// when a link is changed.
+// Locate creates a directory if it is missing, and returns its absolute path with symbolic links resolved. That path stays
+// valid if the process changes its working directory, or if a link is changed.
 func Locate(fsys vfs.FS, dir string) (string, error) {
 	if err := MakeDir(fsys, dir); err != nil {
 		return "", Typed("create directory", err)
@@ -66,8 +64,8 @@ func Resolve(fsys vfs.FS, dir string) (string, error) {
 	return path, Typed("directory", err)
 }
 
-// LockDir locks a directory against other processes and against a second store of this
-// one. The error wraps ErrInUse if it is locked.
+// LockDir locks a directory against other processes, and against other stores in this process. The error wraps ErrInUse if
+// the directory is already locked.
 func LockDir(fsys vfs.FS, dir string) (_ *DirLock, err error) {
 	l := &DirLock{path: dir}
 	defer func() {
@@ -103,7 +101,7 @@ func (l *DirLock) lockInode() (err error) {
 	default:
 		return lockError(l.path, errors.Join(err, dir.Close()))
 	}
-	if l.Moved() != nil { // between open and flock, as by a restore that failed and removed it
+	if l.Moved() != nil { // between open and flock, a failed restore may have removed the directory
 		return fmt.Errorf("%w: %s was replaced while it was locked", base.ErrInUse, l.path)
 	}
 	return nil
@@ -123,7 +121,8 @@ func (l *DirLock) Moved() error {
 	return nil
 }
 
-// RemoveFile removes the file LOCK of a directory that is given up. The lock lasts until Close if the system allows that.
+// RemoveFile removes the file LOCK from a directory that is being abandoned. The lock stays held until Close, except on systems
+// that cannot remove a locked file.
 func (l *DirLock) RemoveFile(fsys vfs.FS) (err error) {
 	if PinsOpenFiles(fsys) {
 		err, l.file = l.file.Close(), nil
@@ -159,10 +158,10 @@ func Lock(fsys vfs.FS, path string) (lock io.Closer, err error) {
 	return lock, lockError(path, err)
 }
 
-// lockError types what locking can fail with. The engine has errors without a number for
-// locks within the process.
+// lockError wraps an error from locking path in the matching sentinel error. Pebble reports a conflict within the process as
+// an error without an errno.
 func lockError(path string, err error) error {
-	var onPath *fs.PathError // creating the file failed
+	var onPath *fs.PathError // matches if the lock file could not be created
 	var code syscall.Errno
 	switch {
 	case err == nil:

@@ -17,8 +17,8 @@ func flock(f *os.File) error {
 
 func funlock(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }
 
-// lockUnsupported reports whether a file system refuses a kind of lock to every process. NFS
-// wants a file open for writing, which a directory cannot be, and says EBADF.
+// lockUnsupported reports whether err means that the file system does not support a kind of lock. NFS returns EBADF for a
+// directory, because it locks only files that are open for writing.
 func lockUnsupported(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) || errno.Is(err, syscall.EBADF, syscall.EINVAL, syscall.ENOLCK)
 }

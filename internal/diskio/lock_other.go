@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// flock is not known here; the lock of the file LOCK has to do.
+// flock is not supported on this platform, so a directory is protected only by the lock on its file LOCK.
 func flock(*os.File) error { return errors.ErrUnsupported }
 
 func funlock(*os.File) error { return nil }

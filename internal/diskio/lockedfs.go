@@ -7,8 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// FS returns a file system that opens, makes and removes nothing once the directory has Moved. The path may then lead to
-// a bare mount point, or to the directory of another store. Only an operation that is under way can still reach those.
+// FS wraps inner in a file system that refuses to open, create or remove files once the locked directory has been moved or
+// replaced (see Moved). Its path may then lead to an empty mount point, or to the directory of another store. Only an operation
+// that is already running can still reach that other directory.
 func (l *DirLock) FS(inner vfs.FS) vfs.FS { return lockedFS{inner, l} }
 
 type lockedFS struct {
@@ -16,6 +17,7 @@ type lockedFS struct {
 	lock *DirLock
 }
 
+// change calls fn, unless the locked directory has been moved or replaced.
 func (l lockedFS) change(fn func() error) error {
 	if err := l.lock.Moved(); err != nil {
 		return err

@@ -7,5 +7,5 @@ import (
 	"io"
 )
 
-// lockOpenFile is not known here; the lock of the engine's file system has to do.
+// lockOpenFile is not supported on this platform, so Lock falls back to the file lock of Pebble's vfs package.
 func lockOpenFile(string) (io.Closer, error) { return nil, errors.ErrUnsupported }

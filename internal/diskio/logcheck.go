@@ -18,44 +18,39 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// The engine reads its newest log up to the first chunk that is not valid,
-// because that is how a log ends after a crash. It looks for proof that the
-// chunk was damaged rather than never written, but not within the same block
-// of 32 KiB, and by an offset that it counts too low. So a single bit could
-// silently cost all that was acknowledged after it. The check here reads the
-// logs before the engine does and finds that.
+// The engine reads its newest log only up to the first invalid chunk, because that is how a log ends after a crash. It does
+// search for evidence that the chunk is corrupt rather than unwritten, but it skips the rest of the same 32 KiB block, and it
+// compares with an offset that is too low. A single flipped bit could therefore silently lose all writes acknowledged after it.
+// The check in this file reads the logs before the engine does, and detects such corruption.
 //
-// Each chunk of a log carries how far the log had been synced when the chunk
-// was made. These marks only rise. The proof that the bytes at an invalid
-// place were once durable is one of:
+// Each chunk of a log carries a mark: the offset up to which the log had been synced when the chunk was created. Marks never
+// decrease. Either of the following proves that the bytes at an invalid offset were once durable:
 //
-//   - a later chunk whose mark is beyond the place;
-//   - later chunks with two marks higher than that of the first one after the
-//     place. Syncs run one after the other, so the second of two that ended
-//     after a chunk was made began after it too, and took it along.
+//   - A later chunk has a mark beyond that offset.
+//   - The mark increases twice after the first valid chunk that follows the offset. Syncs run one at a time, so if two syncs
+//     finished after a chunk was created, the second also started after it and included it.
 //
-// A damaged chunk with no such chunk after it, that is within the last two or
-// three syncs before a crash, looks exactly like one that was never written. On
-// a busy machine it is the last five: the engine notes a sync after it has
-// answered the writer, whose next chunk may have the mark of the sync before. A sync that ends
-// exactly with a block raises no mark, and does not count. The seal covers all these once they are a second old.
+// A corrupt chunk within the last two or three syncs before a crash has no such proof, and looks exactly like an unwritten one.
+// On a busy machine this extends to the last five syncs: the engine records a sync only after it has responded to the writer, so
+// the writer's next chunk may still carry the previous mark. A sync that ends exactly at a block boundary does not raise the mark,
+// and does not count. The seal (seal.go) covers all these cases once the writes are a second old.
 
 // LogBlockBytes is the size of the blocks of a log.
 const LogBlockBytes = 32 << 10
 
-// The layout of a log, which is the engine's.
+// These constants describe the chunk header of Pebble's log format.
 const (
 	logHeaderBytes = 19 // crc u32, length u16, kind u8, log u32, mark u64; little-endian
-	logMinHeader   = 7  // less than that at the end of a block is not looked at
+	logMinHeader   = 7  // a shorter remainder at the end of a block is ignored
 	logKindFirst   = 9
 	logKindLast    = 12
 )
 
-// CheckLogs looks for corruption in the logs that an engine in dir, which is not open, will replay. Its seal is in root. The
-// error wraps ErrCorrupt and names the log.
+// CheckLogs checks for corruption in the logs that the closed engine in dir will replay. root is the directory that contains
+// the engine's seal. The error wraps ErrCorrupt and names the corrupt log.
 func CheckLogs(fsys vfs.FS, root, dir string) error { return checkLogs(fsys, root, dir, false) }
 
-// checkLogs is CheckLogs with the value of EngineConfig.ExciseGaps.
+// checkLogs is CheckLogs with an additional option, which EngineConfig.ExciseGaps describes.
 func checkLogs(fsys vfs.FS, root, dir string, exciseGaps bool) error {
 	start, err := findReplayStart(fsys, dir)
 	if err == nil {
@@ -70,7 +65,7 @@ func checkLogs(fsys vfs.FS, root, dir string, exciseGaps bool) error {
 	return checkUnsealedLogs(fsys, root, dir, start, exciseGaps)
 }
 
-// checkChunks looks in each log from the oldest on for the proof that it is damaged.
+// checkChunks searches each log whose number is at least oldest for proof of corruption.
 func checkChunks(fsys vfs.FS, dir string, oldest uint64) error {
 	names, err := fsys.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -115,13 +110,13 @@ func RemoveOldLogs(fsys vfs.FS, dir string) {
 	}
 }
 
-// logScan reads one log.
+// logScan is the state of the check of one log.
 type logScan struct {
-	number [4]byte // of the log, as its chunks have it
-	bad    int64   // the first invalid place; -1: none yet
-	first  bool    // whether a chunk was seen after bad
-	mark   uint64  // highest mark since the first chunk after bad
-	rises  int     // how often it rose since then
+	number [4]byte // the log's number, as encoded in its chunk headers
+	bad    int64   // the first invalid offset, or -1 if none was found yet
+	first  bool    // whether a valid chunk was seen after the invalid offset
+	mark   uint64  // the highest mark among those chunks
+	rises  int     // how often the mark has increased among those chunks
 }
 
 func checkLog(r io.Reader, number uint32) error {
@@ -176,16 +171,16 @@ func (s *logScan) chunk(buf []byte) (n int, valid bool) {
 	return n, n <= len(buf) && binary.LittleEndian.Uint32(buf) == logChecksum(buf[6:n])
 }
 
-// nextChunk returns where in buf the next header may be, or -1.
+// nextChunk returns the offset in buf of the next possible chunk header, or -1 if there is none.
 func (s *logScan) nextChunk(buf []byte) int {
-	const before = 7 // of the header, in front of the number
+	const before = 7 // the header bytes that precede the log number
 	if len(buf) < before {
 		return -1
 	}
 	return bytes.Index(buf[before:], s.number[:])
 }
 
-// proves reports whether the mark of a valid chunk after the invalid place proves corruption.
+// proves records the mark of a valid chunk after the invalid offset, and reports whether the marks so far prove corruption.
 func (s *logScan) proves(mark uint64) bool {
 	switch {
 	case !s.first:

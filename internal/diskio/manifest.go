@@ -10,9 +10,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// replayStart says where an engine goes on according to its manifest. A field is 0 if the manifest does not say.
+// replayStart is the point from which an engine replays its logs, according to its manifest. A field is 0 if the manifest does
+// not record it.
 type replayStart struct {
-	oldestLog uint64 // older logs are kept for their space only
+	oldestLog uint64 // the first log to replay; older logs are kept only to reuse their space
 	lastWrite uint64 // the highest sequence number at the time of the last edit
 }
 
@@ -33,7 +34,7 @@ func findReplayStart(fsys vfs.FS, dir string) (start replayStart, err error) {
 	return start, nil
 }
 
-// readReplayStart reads a manifest up to its first edit that is not whole, as the engine does.
+// readReplayStart reads a manifest up to its first incomplete edit, as the engine does. An edit is one record of the manifest.
 func readReplayStart(manifest io.Reader) (start replayStart, err error) {
 	edits, buffered := record.NewReader(manifest, 0), bufio.NewReader(nil)
 	for {

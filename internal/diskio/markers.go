@@ -6,18 +6,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// MarkerPrefix begins the names of the empty files by which the storage engine says which manifest
-// and which format version count.
+// MarkerPrefix starts the names of the engine's markers: empty files whose names identify its current manifest and format.
 const MarkerPrefix = "marker."
 
-// OrderMarkers returns a file system on which a marker never names a manifest that a crash has lost. The engine
-// makes a manifest, then the marker that names it, removes the one before, and only then syncs the
-// directory. A file system may keep any of these changes and lose others when the power fails. So
-// the directory is synced before each of the two steps.
+// OrderMarkers returns a file system on which a marker never names a manifest that was lost in a crash. The engine creates a
+// manifest, creates the marker that names it, removes the previous marker, and only then syncs the directory. After a power
+// failure, a file system may keep any subset of these changes. So the returned file system syncs the directory before it creates
+// or removes a marker.
 func OrderMarkers(fsys vfs.FS) vfs.FS { return markerFS{fsys} }
 
 type markerFS struct{ vfs.FS }
 
+// syncNames syncs the directory of name if name is a marker.
 func (m markerFS) syncNames(name string) error {
 	if !strings.HasPrefix(m.PathBase(name), MarkerPrefix) {
 		return nil

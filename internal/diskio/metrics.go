@@ -10,24 +10,24 @@ import (
 // metricsTimeout bounds how long EngineMetrics waits for the engine.
 const metricsTimeout = time.Second
 
-// EngineMetrics reads the metrics of an engine. The engine collects them under the lock of its manifest, and
-// keeps that while a write of the manifest waits for space.
+// EngineMetrics reads the metrics of an engine with a timeout. The engine collects them under its manifest lock, which stays
+// held while a write to the manifest waits for disk space.
 type EngineMetrics struct {
 	db *pebble.DB
 
 	mu   sync.Mutex     // protects the fields below
-	done chan struct{}  // closed when the call in flight has ended; nil: there is none
-	last pebble.Metrics // of the last call that has ended
+	done chan struct{}  // closed when the running collection finishes; nil if none is running
+	last pebble.Metrics // the result of the last finished collection
 }
 
-// Watch begins with an engine that was just opened.
+// Watch attaches e to an engine that was just opened.
 func (e *EngineMetrics) Watch(db *pebble.DB) { e.db, e.last = db, *db.Metrics() }
 
-// Read returns the metrics as they are now, or as they were before the manifest had to wait.
+// Read returns the current metrics. If the engine does not respond within metricsTimeout, it returns the last known ones.
 func (e *EngineMetrics) Read() pebble.Metrics {
 	timer := time.NewTimer(metricsTimeout)
 	defer timer.Stop()
-	for current := false; !current; { // a call that others have begun may know less
+	for current := false; !current; { // a collection that started before this call may be out of date
 		e.mu.Lock()
 		if current = e.done == nil; current {
 			e.done = make(chan struct{})
@@ -44,7 +44,7 @@ func (e *EngineMetrics) Read() pebble.Metrics {
 	return e.Last()
 }
 
-// Last returns the metrics as they were read last. It does not wait for the engine.
+// Last returns the most recently collected metrics. It does not wait for the engine.
 func (e *EngineMetrics) Last() pebble.Metrics {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -60,7 +60,7 @@ func (e *EngineMetrics) collect() {
 	e.done = nil
 }
 
-// Wait returns once no call is in flight. The engine must not be closed before.
+// Wait waits for a running collection to finish. The engine must not be closed before Wait returns.
 func (e *EngineMetrics) Wait() {
 	e.mu.Lock()
 	done := e.done

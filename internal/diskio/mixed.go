@@ -14,10 +14,10 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// A copy into a directory that was used before leaves files of two engines, or of two times, each with sound checksums. The engine
-// would follow the marker with the highest count, replay every log with a higher number, and delete the other files. The seal has
-// a fixed name, so it belongs to one of the two, and shows the files of the other. Earlier files of the same engine, which a second
-// rsync leaves, do no harm.
+// This file detects mixed directories. Copying a data directory over a used one leaves files of two engines, or of one engine
+// at two points in time, all with valid checksums. The engine would follow the marker with the highest counter, replay every log
+// with a higher number, and delete the other files. The seal has a fixed name, so it comes from only one of the two sets, and
+// exposes the files of the other. Leftover older files of the same engine, as after a second rsync, are harmless.
 
 // errMixed returns the error for a file that does not belong to the others.
 func errMixed(path string) error {
@@ -25,8 +25,8 @@ func errMixed(path string) error {
 		"copy a stopped node's directory into an empty one, or restore a backup", base.ErrCorrupt, path)
 }
 
-// checkMarkers returns an error if a marker names a manifest that was sealed later than the manifest in use. No crash leaves that: a
-// manifest is sealed before it gets its marker, and that marker outranks all others.
+// checkMarkers returns an error if a marker names a manifest that was sealed later than the manifest in use. A crash cannot
+// cause that: a manifest is sealed before its marker is created, and the newest marker takes precedence over all others.
 func checkMarkers(fsys vfs.FS, root, dir string, inUse sealRecord) error {
 	names, err := fsys.List(dir)
 	if err != nil {
@@ -46,12 +46,13 @@ func checkMarkers(fsys vfs.FS, root, dir string, inUse sealRecord) error {
 // firstWrite is the sequence number of the first write of an engine.
 const firstWrite = 10
 
-// checkUnsealedLogs returns an error if the writes in a log that the seal does not know do not follow on the writes before them. A
-// power loss leaves unsealed logs too, but without a gap, unless the store has written during an excise. An excise takes one sequence
-// number, which is in no log, and in the manifest only when the excise has ended.
+// checkUnsealedLogs returns an error if a log that is not recorded in the seal does not continue the sequence numbers of the
+// earlier writes. A power failure also leaves unsealed logs, but without a gap, unless the store wrote during an excise (Pebble's
+// removal of a key range from its tables). An excise uses one sequence number, which appears in no log, and reaches the manifest
+// only when the excise finishes. If exciseGaps is set, a gap of one is therefore accepted.
 func checkUnsealedLogs(fsys vfs.FS, root, dir string, start replayStart, exciseGaps bool) error {
 	manifests, sealed, err := readSeal(fsys, root)
-	if err != nil || len(manifests) == 0 { // an operator removes the seal to give up lost writes
+	if err != nil || len(manifests) == 0 { // an operator may remove the seal to accept the loss of writes
 		return Typed("read "+SealFile, err)
 	}
 	logs, err := wal.Scan(wal.Dir{FS: fsys, Dirname: dir})
@@ -62,7 +63,7 @@ func checkUnsealedLogs(fsys vfs.FS, root, dir string, start replayStart, exciseG
 	unsealed := func(log wal.LogicalLog) bool {
 		return !slices.ContainsFunc(sealed, func(r sealRecord) bool { return r.file == uint64(log.Num) })
 	}
-	hasOldestLog := len(logs) > 0 && uint64(logs[0].Num) == start.oldestLog // otherwise a gap is that log
+	hasOldestLog := len(logs) > 0 && uint64(logs[0].Num) == start.oldestLog // otherwise a gap may be the writes of that missing log
 	allowedGap := uint64(0)
 	if exciseGaps && hasOldestLog {
 		allowedGap = 1
@@ -81,8 +82,8 @@ func checkUnsealedLogs(fsys vfs.FS, root, dir string, start replayStart, exciseG
 	return nil
 }
 
-// writesOf returns the sequence numbers of the writes in a log, from first to before end, and the error that ended the reading.
-// Both are 0 for a log without writes.
+// writesOf returns the range [first, end) of the sequence numbers in a log, and the error that stopped the reading. Both
+// numbers are 0 for a log without writes.
 func writesOf(log wal.LogicalLog) (first, end uint64, err error) {
 	r := log.OpenForRead()
 	var buf [batchrepr.HeaderLen]byte

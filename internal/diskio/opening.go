@@ -15,10 +15,10 @@ import (
 
 // EngineConfig says how GuardFS.OpenEngine opens an engine.
 type EngineConfig struct {
-	Root string // the directory of the store, which has the seal
-	Dir  string // the directory of the engine in Root
-	// Fresh says that there must be no engine yet. Otherwise there must be one: it must not begin
-	// anew where its files were lost.
+	Root string // the store's directory, which contains the seal
+	Dir  string // the engine's directory, relative to Root
+	// Fresh requires that no engine exists yet. Otherwise an engine must exist, so that lost files never result in a new, empty
+	// store.
 	Fresh    bool
 	ReadOnly bool // nothing is written
 	// ExciseGaps says that the store may have written to the engine's log during a call of Excise, one call at a time.
@@ -27,8 +27,8 @@ type EngineConfig struct {
 	Log        *EngineLog
 }
 
-// OpenEngine opens the engine of a store. Before that it looks for corruption that the engine would
-// take for the torn end of a file. The error is typed. The caller has to look at the fence too.
+// OpenEngine opens the engine of a store. It first checks for corruption that the engine would mistake for a write torn by a
+// crash. The error wraps a sentinel error. The caller must also check the fence, because GuardFS hides disk failures.
 func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 	defer RecoverPanic(c.Log.Logger, "open", &err)
 	dir := g.PathJoin(c.Root, c.Dir)
@@ -48,8 +48,8 @@ func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 	if g.Seal, err = openSeal(g.FS, c); err != nil {
 		return nil, Typed("open "+SealFile, err)
 	}
-	// The engine waits at the end of opening for compactions that have begun, and one may rewrite
-	// hundreds of megabytes. So these are canceled, and begin again afterwards.
+	// pebble.Open waits for running compactions before it returns, and one may rewrite hundreds of megabytes. So compactions
+	// are canceled while the engine opens, and restart afterwards.
 	g.opening.Store(true)
 	defer g.opening.Store(false)
 	opts.FS = OrderMarkers(g)
@@ -68,7 +68,7 @@ func (g *GuardFS) prepare(c EngineConfig, dir string) error {
 		if err := dropUnfinished(g, dir); err != nil {
 			return Typed("create "+dir, err)
 		}
-		return checkChunks(g, dir, 0) // a seal may be that of a former engine
+		return checkChunks(g, dir, 0) // ignore the seal, which may be left from an earlier engine
 	}
 	if err := CheckSeal(g, c.Root, dir); err != nil {
 		return err
@@ -76,18 +76,18 @@ func (g *GuardFS) prepare(c EngineConfig, dir string) error {
 	return checkLogs(g, c.Root, dir, c.ExciseGaps)
 }
 
-// IsUnreadable reports whether the operating system has refused or failed to read a file. That may pass, and says neither
-// that the file is absent nor that it is damaged.
+// IsUnreadable reports whether err means that the operating system refused or failed to read a file. Such an error may be
+// temporary, and does not show that the file is missing or corrupt.
 func IsUnreadable(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.As(err, new(syscall.Errno)) && !errors.Is(err, fs.ErrNotExist)
 }
 
-// AdviceIncomplete ends the error about a directory that lacks files.
+// AdviceIncomplete is appended to errors about a data directory with missing files.
 const AdviceIncomplete = "if this is a copy, copy the whole directory again, including empty files; " +
 	"otherwise restore a backup or, in a cluster, restart the node with an empty directory"
 
-// openError types the error of opening an engine. What is no error of the operating system is
-// corruption; the engine does not mark all of it as such.
+// openError wraps an error from opening an engine in the matching sentinel error. An unrecognized error that does not come from
+// the operating system counts as corruption, because the engine does not mark all corruption as such.
 func openError(name string, err error) error {
 	switch {
 	case err == nil:
@@ -104,8 +104,8 @@ func openError(name string, err error) error {
 	return fmt.Errorf("%w: open the %s: %w", base.ErrCorrupt, name, err)
 }
 
-// dropUnfinished removes the marker of a manifest that does not exist. A power failure while an engine
-// was created may leave it, as the engine syncs the directory after both, and could not open then.
+// dropUnfinished removes the manifest marker if the directory has no manifest. A power failure during the creation of an engine
+// can leave such a marker, because the engine syncs the directory only after creating both files. The engine would then fail to open.
 func dropUnfinished(fsys vfs.FS, dir string) error {
 	names, err := fsys.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -6,15 +6,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// orphans are the data files that an engine has made while it opens, and that no manifest can name yet. The engine removes such files only
-// after a start that succeeds. So each start that fails on a full disk would keep the space that was freed for it.
+// orphans tracks the tables that an engine has created while opening, and that no manifest refers to yet. The engine removes
+// such files only after a successful start. Without this cleanup, each start that fails on a full disk would use up the space that
+// was freed for it.
 type orphans struct {
 	mu      sync.Mutex // protects names and adopted
 	names   []string
-	adopted bool // the engine has gone on to other files, such as its manifest
+	adopted bool // the engine has since opened another kind of file, so its manifest may refer to the tables
 }
 
-// note hears of each file that the engine opens on the disk to write it.
+// note is called for each file that the engine opens for writing on the disk.
 func (o *orphans) note(name string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -25,13 +26,13 @@ func (o *orphans) note(name string) {
 	}
 }
 
-// remove removes the files. The fence must be down, so that the engine cannot name them later.
+// remove removes the tables. The fence must have tripped, so that the engine cannot add them to its manifest later.
 func (o *orphans) remove(fsys vfs.FS) {
 	o.mu.Lock()
 	names := o.names
 	o.names = nil
 	o.mu.Unlock()
 	for _, name := range names {
-		_ = fsys.Remove(name) // a file that stays costs only space
+		_ = fsys.Remove(name) // a leftover file only wastes space
 	}
 }

@@ -31,8 +31,9 @@ func SameDisk(a, b string) bool {
 	return err1 == nil && err2 == nil && strings.EqualFold(filepath.VolumeName(x), filepath.VolumeName(y))
 }
 
-// windowsFS is the file system of the engine beside readers. A reader of ours, such as the patrol, does not keep a file from
-// being renamed or removed. An operation waits while another program has its file open: an error would fence the store.
+// windowsFS adapts Pebble's file system to the file sharing rules of Windows. A file that this process reads, as the scrubber
+// does, can still be renamed or removed. An operation waits while another program has its file open, because an error would fence
+// the store.
 type windowsFS struct{ vfs.FS }
 
 // whileBusy repeats an operation while its file is in use. Windows denies access to a file that is open and to be replaced,
@@ -94,7 +95,7 @@ func (w windowsFS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
 	return readFile{f}, nil
 }
 
-// Lock implements vfs.FS. The lock keeps out other writers. That of the engine would fail beside a reader too.
+// Lock implements vfs.FS. The lock excludes only other writers. Pebble's own lock would also fail while a program reads the file.
 func (w windowsFS) Lock(name string) (io.Closer, error) {
 	f, err := openFile(name, syscall.GENERIC_WRITE, syscall.FILE_SHARE_READ, syscall.OPEN_ALWAYS)
 	if errno.Is(err, syscall.EBUSY) {

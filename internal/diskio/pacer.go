@@ -9,41 +9,40 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Pacer throttles background work, so that the disk and the processors are free for the calls of
-// users: after each piece it rests for a multiple of what that took. So the work becomes
-// slower by itself where there is more to do. All that share a Pacer rest for one another. It
-// may be used concurrently; a nil one never rests.
+// Pacer throttles background work, to leave the disk and the processors free for user requests. After each piece of work, the
+// worker pauses for a multiple of the time that the piece took, so the work slows down by itself on a busy machine. The
+// pauses of workers that share a Pacer add up. It is safe for concurrent use, and a nil Pacer never pauses.
 type Pacer struct {
 	multiple atomic.Int64
 	mu       sync.Mutex // protects free
-	free     time.Time  // until when has to be rested for what was done
+	free     time.Time  // when the pauses owed for all work so far end
 }
 
 const (
-	// maxRest bounds one rest: a peer may wait, and closes connections that are idle for long.
+	// maxRest limits a single pause, because a peer may be waiting for data, and closes connections that stay idle.
 	maxRest = time.Second
-	// pieceBytes is after how much of a stream there is a rest.
+	// pieceBytes is how many bytes of a stream are processed between two pauses.
 	pieceBytes = 1 << 20
 )
 
-// NewPacer returns a Pacer that rests so many times as long as the work takes.
+// NewPacer returns a Pacer whose pauses last the given multiple of the working time.
 func NewPacer(multiple int) *Pacer {
 	p := new(Pacer)
 	p.Set(multiple)
 	return p
 }
 
-// Set changes how many times as long as the work takes it rests from now on.
+// Set changes the ratio of pause time to working time.
 func (p *Pacer) Set(multiple int) { p.multiple.Store(int64(multiple)) }
 
-// Rest is called after a piece of work that took so long. It returns early when done is closed.
+// Rest sleeps after a piece of work, whose duration was took. It returns early when done is closed.
 func (p *Pacer) Rest(took time.Duration, done <-chan struct{}) {
 	if p != nil {
 		Pause(p.reserve(took, time.Now()), done, nil)
 	}
 }
 
-// reserve returns how long to rest from now on.
+// reserve adds the pause owed for a piece of work, and returns how long the caller must sleep from now.
 func (p *Pacer) reserve(took time.Duration, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,27 +54,27 @@ func (p *Pacer) reserve(took time.Duration, now time.Time) time.Duration {
 	return rest
 }
 
-// Reader returns a reader whose user rests, for the time that it takes itself and r takes.
+// Reader returns a throttled reader. The working time includes both the reads from r and the caller's time between them.
 func (p *Pacer) Reader(r io.Reader, done <-chan struct{}) io.Reader {
 	return &pacedReader{r: r, pace: pace{p: p, done: done, began: time.Now()}}
 }
 
-// Writer returns a writer whose user rests for the time that it takes itself, not for what w
-// takes, which may wait for a peer.
+// Writer returns a throttled writer. The working time is the caller's time between writes. It excludes the writes to w, which
+// may wait for a peer.
 func (p *Pacer) Writer(w io.Writer, done <-chan struct{}) io.Writer {
 	return &pacedWriter{w: w, pace: pace{p: p, done: done, began: time.Now()}}
 }
 
-// pace cuts a stream into pieces.
+// pace divides a stream into pieces of pieceBytes, and pauses after each.
 type pace struct {
 	p     *Pacer
 	done  <-chan struct{}
-	began time.Time // of what was not counted yet
-	bytes int       // of the piece
+	began time.Time // the start of the working time that is not yet in took
+	bytes int       // processed so far in the current piece
 	took  time.Duration
 }
 
-// add counts the time until now, in which so many bytes were handled.
+// add counts n processed bytes and the working time up to now, and pauses if that completes a piece.
 func (c *pace) add(n int) {
 	c.took += time.Since(c.began)
 	if c.bytes += n; c.bytes >= pieceBytes {
@@ -117,7 +116,7 @@ type Limiter struct {
 
 	mu struct {
 		sync.Mutex
-		free time.Time // when everything reserved so far is sent
+		free time.Time // when all bytes reserved so far will have been sent
 	}
 }
 
@@ -152,5 +151,5 @@ func (l *Limiter) Wait(done <-chan struct{}, n int) bool {
 	return Pause(pause, done, nil)
 }
 
-// Waited returns for how long users have waited for bandwidth.
+// Waited returns the total time during which at least one caller was waiting for bandwidth.
 func (l *Limiter) Waited() time.Duration { return l.waited.Total() }

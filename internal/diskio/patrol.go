@@ -17,24 +17,25 @@ import (
 )
 
 const (
-	// sealInterval is how far the seal may be behind the log, and patrolInterval the pause between two looks at all files.
+	// sealInterval is how far the seal may lag behind the log. patrolInterval is the pause between two rounds of file checks.
 	sealInterval, patrolInterval = time.Second, time.Minute
-	// manifestBytesPerLook bounds the mean that is read of a manifest, which grows to 128 MiB.
+	// manifestBytesPerLook limits how much of the manifest is read per round, on average. A manifest can grow to 128 MiB.
 	manifestBytesPerLook = 4 << 20
 )
 
-// Patrol finds out whether the files of a running engine would do for its next start. The engine cannot tell: it writes to a log
-// that was removed, reads its manifest only once, and may not read a data file for years.
+// Patrol is the scrubber of a running engine: it checks that the files on disk would be sufficient for the next start. The
+// engine would not notice a problem, because it keeps writing to a log that was removed, reads its manifest only once, and may not
+// read a data file for years.
 type Patrol struct {
-	FS       *GuardFS // on which DB was opened
+	FS       *GuardFS // the file system on which DB was opened
 	DB       *pebble.DB
-	Kept     []*Kept // the small files beside the engine
+	Kept     []*Kept // the small files outside the engine, such as IDENTITY
 	Findings *Findings
 }
 
-// Run patrols until ctx ends or the store is fenced. The engine must not be closed before Run returns.
+// Run checks the files until ctx is canceled or the store is fenced. The engine must not be closed before Run returns.
 func (p *Patrol) Run(ctx context.Context) {
-	var loops sync.WaitGroup // since a flush or a large file takes its time
+	var loops sync.WaitGroup // separate goroutines, because a flush or the read of a large file is slow
 	defer loops.Wait()
 	loops.Go(func() { p.keepLog(ctx) })
 	loops.Go(func() { p.scrub(ctx) })
@@ -45,7 +46,7 @@ func (p *Patrol) Run(ctx context.Context) {
 	}
 }
 
-// pause waits, and reports whether the patrol goes on.
+// pause sleeps for d. It returns false if ctx is canceled or the store is fenced.
 func (p *Patrol) pause(ctx context.Context, d time.Duration) bool {
 	if !Pause(d, ctx.Done(), p.FS.Fence.Tripped()) {
 		return false
@@ -59,7 +60,7 @@ func (p *Patrol) path(name string) string {
 }
 
 func (p *Patrol) report(check string, found Finding) {
-	if !p.FS.Fence.Down() { // from then on new files are in memory only
+	if !p.FS.Fence.Down() { // a fenced store's new files exist only in memory, and would appear to be missing
 		p.Findings.set(check+" "+p.FS.engine.Root, found)
 	}
 }
@@ -69,7 +70,8 @@ func (p *Patrol) noteRepair(path string) {
 	p.Findings.noteRepair(path)
 }
 
-// keepLog seals the log as it grows. If the log is lost, a flush saves its writes, which are all in memory, and begins another.
+// keepLog records the growing log in the seal. If the log is missing or corrupt, it flushes the memtables, which still hold all
+// of the log's writes. The flush also starts a new log.
 func (p *Patrol) keepLog(ctx context.Context) {
 	var sealed sealRecord
 	for read := time.Now(); p.FS.Seal.coversLogs && p.pause(ctx, sealInterval); {
@@ -101,7 +103,7 @@ func (p *Patrol) flush(ctx context.Context) (err error) {
 	return cmp.Or(p.FS.Fence.Err(), ctx.Err())
 }
 
-// checkSize finds a file that is missing or shorter than size.
+// checkSize returns a finding if the file is missing or shorter than size.
 func (p *Patrol) checkSize(name string, size uint64) Finding {
 	switch info, err := p.FS.FS.Stat(p.path(name)); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -112,12 +114,12 @@ func (p *Patrol) checkSize(name string, size uint64) Finding {
 	return Finding{}
 }
 
-// checkContents compares a file with its record.
+// checkContents compares a file with its record in the seal.
 func (p *Patrol) checkContents(name string, r sealRecord) Finding {
 	return findingOf(p.path(name), r.check(p.FS.FS, p.path(name)))
 }
 
-// findingOf returns what the error of a read says about its file.
+// findingOf converts the error from reading a file into a finding. It returns the zero Finding if the file is not at fault.
 func findingOf(path string, err error) Finding {
 	switch {
 	case IsExhausted(err):
@@ -129,7 +131,7 @@ func findingOf(path string, err error) Finding {
 	return Finding{}
 }
 
-// checkManifest compares the manifest with the seal; a long one at some looks only.
+// checkManifest compares the manifest with the seal. It reads a large manifest only in some rounds.
 func (p *Patrol) checkManifest(looks uint64) {
 	manifest, _ := p.FS.Seal.latest()
 	name := manifestName(manifest.file)
@@ -145,7 +147,8 @@ func (p *Patrol) checkManifest(looks uint64) {
 	}
 }
 
-// lostMarker finds a marker that is missing from two lists of the directory: one list may miss a marker that is being moved.
+// lostMarker returns a finding if one of the engine's markers is missing. It lists the directory twice, because a single
+// listing can miss a marker that is being replaced.
 func (p *Patrol) lostMarker() Finding {
 	for _, marker := range []string{MarkerPrefix + "manifest.", MarkerPrefix + "format-version."} {
 		lacks := func() bool {
@@ -159,7 +162,7 @@ func (p *Patrol) lostMarker() Finding {
 	return Finding{}
 }
 
-// lostTable finds a data file that is missing or cut, and that the engine still needs afterwards.
+// lostTable returns a finding for a data file that is missing or truncated, and that the engine still uses after the check.
 func (p *Patrol) lostTable() Finding {
 	for _, table := range Tables(p.DB) {
 		if table.Partial {
@@ -172,10 +175,12 @@ func (p *Patrol) lostTable() Finding {
 	return Finding{}
 }
 
+// needs reports whether the engine still uses a table.
 func (p *Patrol) needs(table Table) bool {
 	return slices.ContainsFunc(Tables(p.DB), func(t Table) bool { return t.Name == table.Name })
 }
 
+// mendSmallFiles rewrites the files in p.Kept that are missing or corrupt.
 func (p *Patrol) mendSmallFiles() {
 	var found Finding
 	for _, kept := range p.Kept {

@@ -7,9 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// KeepPrivate closes dir to other users if they can enter root, which the operator or a volume has created. The files of an engine
-// are readable by all. A root without access for others shows a deliberate choice, and so does a group that may write, as with the
-// fsGroup of a pod.
+// KeepPrivate removes other users' access to dir if they can enter root, the parent directory that the operator or a volume
+// created. This is needed because the engine creates world-readable files. Two cases count as deliberate and are preserved: if
+// others cannot enter root, nothing changes, and a group with write access to dir keeps its access, as for the fsGroup of a pod.
 func KeepPrivate(fsys vfs.FS, root, dir string) error {
 	if !OnDisk(fsys) {
 		return nil

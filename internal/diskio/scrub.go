@@ -17,9 +17,9 @@ import (
 const (
 	// scrubRound is the time over which the reads of all data files are spread.
 	scrubRound = 24 * time.Hour
-	// scrubBytesPerSecond bounds these reads, and still allows more than a terabyte in a round.
+	// scrubBytesPerSecond limits the rate of these reads. It still allows more than a terabyte per round.
 	scrubBytesPerSecond = 16 << 20
-	// scrubStepBytes are read between two waits: a timer for each block would cost more than the block.
+	// scrubStepBytes is how much is read between two waits. A timer for each block would cost more than reading the block.
 	scrubStepBytes = 256 << 10
 )
 
@@ -27,12 +27,12 @@ const (
 type Table struct {
 	Name    string
 	Bytes   uint64
-	Partial bool // the engine uses parts of the file only, and Bytes is an estimate for one of them
+	Partial bool // the engine uses only parts of the file (virtual sstables), and Bytes estimates one part
 }
 
 // Tables returns the data files that an open engine needs, in the order of their names.
 func Tables(db *pebble.DB) (tables []Table) {
-	levels, _ := db.SSTables() // fails only for its options
+	levels, _ := db.SSTables() // can fail only when options are passed
 	for _, t := range slices.Concat(levels...) {
 		tables = append(tables, Table{fmt.Sprintf("%06d%s", uint64(t.BackingSSTNum), tableSuffix), t.Size, t.Virtual})
 	}
@@ -40,7 +40,7 @@ func Tables(db *pebble.DB) (tables []Table) {
 	return slices.CompactFunc(tables, func(a, b Table) bool { return a.Name == b.Name })
 }
 
-// scrub reads all data files in each round. Their order is random, so that a node that is often restarted gets to all of them.
+// scrub reads all data files once per round. The order is random, so that a node that restarts often still covers all files.
 func (p *Patrol) scrub(ctx context.Context) {
 	for p.pause(ctx, patrolInterval) {
 		tables := Tables(p.DB)
@@ -54,7 +54,7 @@ func (p *Patrol) scrub(ctx context.Context) {
 	}
 }
 
-// scrubTable reads a data file. A file with a fault is reported and read again until it is sound, or no longer needed.
+// scrubTable verifies a data file. It reports a faulty file, and rereads it until it is intact or the engine stops using it.
 func (p *Patrol) scrubTable(ctx context.Context, table Table) {
 	for p.needs(table) {
 		found := findingOf(p.path(table.Name), p.FS.CheckTable(ctx, table.Name, scrubBytesPerSecond))
@@ -83,7 +83,7 @@ func (g *GuardFS) CheckTable(ctx context.Context, name string, bytesPerSecond in
 		return errors.Join(err, f.Close())
 	}
 	opts := g.engine.Options.Clone()
-	opts.EventListener = nil // the engine uses it, and EnsureDefaults would write to it
+	opts.EventListener = nil // the running engine shares the listener, and EnsureDefaults would modify it
 	opts.EnsureDefaults()
 	r, err := sstable.NewReader(ctx, readable, opts.MakeReaderOptions())
 	if err != nil {
@@ -92,7 +92,7 @@ func (g *GuardFS) CheckTable(ctx context.Context, name string, bytesPerSecond in
 	return errors.Join(r.ValidateBlockChecksums(), r.Close())
 }
 
-// pacedFile is read at a limited rate, until a context ends.
+// pacedFile is a file whose reads are rate-limited, and fail once ctx is canceled.
 type pacedFile struct {
 	vfs.File
 	ctx     context.Context

@@ -17,33 +17,29 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// The engine's manifest says which data files and logs there are. The engine
-// reads it up to the first place that is not valid, because that is how a
-// manifest ends after a crash. Corruption would therefore silently undo all that
-// was flushed after it.
+// The engine's manifest lists its data files and logs. The engine reads the manifest only up to the first invalid record,
+// because that is how a manifest ends after a crash. Corruption would therefore silently undo all flushes after that record.
 //
-// The seal detects that: whenever the manifest was synced, its
-// length and hash go to a file of their own, synced too, before the engine
-// learns that its sync is done. Nothing that depends on the manifest, such as
-// removing a log, happens before. When the directory is opened, the manifest
-// must begin with what was sealed last. What follows that may be torn.
+// The seal is a separate file that detects this. After each sync of the manifest, its length and hash are written to the seal,
+// which is synced too before the engine's sync returns. So nothing that depends on the manifest, such as the removal of a log,
+// happens before it is sealed. When the directory is opened, the manifest must start with the bytes that were sealed last. Only
+// the bytes after them may be torn.
 
-// SealFile is the name of the file, beside the directory of the engine.
+// SealFile is the name of the seal, which is stored next to the engine's directory.
 const SealFile = "SEAL"
 
 const (
 	manifestTag = "MANIFEST-"
 
-	// The file begins with a ring of slots, so that writing one leaves the others.
-	// Beside the last record of the manifest that is in use there may be those
-	// of a newer one that a crash kept from coming into use.
+	// The file starts with a ring of slots, so that writing one record leaves the earlier ones intact. The ring must keep the
+	// last record of the manifest in use, even if it is followed by records of a newer manifest that a crash kept from being used.
 	sealSlots     = 8
 	sealSlotBytes = 64 // never crosses a sector
 	sealRingBytes = sealSlots * sealSlotBytes
 )
 
-// sealRecord says that the first size bytes of a manifest or a log were synced and
-// have this hash. Of the records, the one with the highest serial is newest.
+// sealRecord states that the first size bytes of the manifest or log with the number file were synced, and have this hash. The
+// record with the highest serial is the newest.
 type sealRecord struct {
 	serial, file, size, hash uint64
 }
@@ -59,8 +55,8 @@ func (r sealRecord) encode() []byte {
 	return buf[:sealSlotBytes]
 }
 
-// decodeSeal returns the record of a slot, if it holds one. A damaged slot counts as
-// empty: the data may be sound.
+// decodeSeal returns the record in a slot, if there is one. A corrupt slot counts as empty, because the data that it describes
+// may still be intact.
 func decodeSeal(slot []byte) (r sealRecord, ok bool) {
 	if len(slot) < 40 || xxhash.Sum64(slot[:32]) != binary.BigEndian.Uint64(slot[32:]) {
 		return sealRecord{}, false
@@ -71,26 +67,26 @@ func decodeSeal(slot []byte) (r sealRecord, ok bool) {
 	return r, true
 }
 
-// offset returns the place of the record in its ring.
+// offset returns the byte offset of the record's slot within its ring.
 func (r sealRecord) offset() int64 { return int64(r.serial % sealSlots * sealSlotBytes) }
 
-// Seal writes the records of one directory.
+// Seal writes the seal file of one store.
 type Seal struct {
 	f          vfs.File
 	coversLogs bool
 
-	mu            sync.Mutex // protects all below; not held while f is used
-	manifest, log sealRecord // the newest; file is 0 if there is none
+	mu            sync.Mutex // protects the fields below; not held during I/O on f
+	manifest, log sealRecord // the newest record of each kind; its file is 0 if there is none
 }
 
-// openSeal opens the seal of an engine to be written, and makes one if there is none.
+// openSeal opens the seal of an engine for writing, and creates it if it is missing.
 func openSeal(fsys vfs.FS, c EngineConfig) (*Seal, error) {
 	manifest, serial, err := sealedManifest(fsys, c.Root, fsys.PathJoin(c.Root, c.Dir))
 	if err != nil {
 		return nil, err
 	}
 	path := fsys.PathJoin(c.Root, SealFile)
-	if err := unshareSeal(fsys, path); err != nil && !IsNoSpace(err) { // a node has to start on a full disk
+	if err := unshareSeal(fsys, path); err != nil && !IsNoSpace(err) { // a node must be able to start on a full disk
 		return nil, err
 	}
 	f, err := fsys.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
@@ -104,8 +100,8 @@ func openSeal(fsys vfs.FS, c EngineConfig) (*Seal, error) {
 	return &Seal{f: f, coversLogs: !c.Options.DisableWAL, manifest: manifest}, nil
 }
 
-// unshareSeal replaces a seal that has hard links, as after cp -al. The seal is the only file that a later start changes in
-// place, and the other directory would not open with these changes.
+// unshareSeal replaces a seal that has hard links, as after cp -al, with a private copy. The seal is the only file that a later
+// start modifies in place, and these changes would keep the other directory from opening.
 func unshareSeal(fsys vfs.FS, path string) error {
 	if info, err := fsys.Stat(path); err != nil || !HasHardLinks(info) {
 		return nil
@@ -124,9 +120,8 @@ func (s *Seal) latest() (manifest, log sealRecord) {
 	return s.manifest, s.log
 }
 
-// write records the synced bytes of a manifest; Sync makes the record
-// durable. Only the goroutine that syncs the manifest calls them, and the
-// engine has one of those at a time.
+// write records the synced bytes of a manifest, and Sync then makes the record durable. Both are called only by the goroutine
+// that syncs the manifest, of which the engine has one at a time.
 func (s *Seal) write(d *fileDigest) error {
 	last, _ := s.latest()
 	r := sealRecord{serial: last.serial + 1, file: d.number, size: d.size, hash: d.hash.Sum64()}
@@ -142,7 +137,7 @@ func (s *Seal) write(d *fileDigest) error {
 // Sync makes durable what write has recorded.
 func (s *Seal) Sync() error { return s.f.Sync() }
 
-// Close closes the file; a nil Seal has none.
+// Close closes the file. It does nothing for a nil Seal.
 func (s *Seal) Close() error {
 	if s == nil {
 		return nil
@@ -150,8 +145,8 @@ func (s *Seal) Close() error {
 	return s.f.Close()
 }
 
-// fileDigest is the digest of the written bytes of a manifest or a log. A nil digest, of any
-// other file, ignores what is added.
+// fileDigest is the length and hash of the bytes written to a manifest or a log. Other files have a nil digest, which ignores
+// calls of Add.
 type fileDigest struct {
 	number uint64
 	size   uint64
@@ -168,7 +163,7 @@ func (s *Seal) beginManifest(path string) *fileDigest {
 	return &fileDigest{number: number, hash: xxhash.New()}
 }
 
-// Add takes what is about to be appended.
+// Add adds bytes that are about to be appended to the file.
 func (d *fileDigest) Add(p []byte) {
 	if d != nil {
 		d.size += uint64(len(p))
@@ -191,7 +186,7 @@ func readSeal(fsys vfs.FS, dir string) (manifests, logs []sealRecord, err error)
 	return rings[0], rings[1], err
 }
 
-// currentManifest returns the name of the manifest in use; "" if the markers name none, which the engine reports.
+// currentManifest returns the name of the manifest in use. If no marker names one, it returns "" and leaves the error to the engine.
 func currentManifest(fsys vfs.FS, dir string) (string, error) {
 	name, err := atomicfs.ReadMarker(fsys, dir, "manifest")
 	if IsUnreadable(err) {
@@ -200,9 +195,8 @@ func currentManifest(fsys vfs.FS, dir string) (string, error) {
 	return name, nil
 }
 
-// CheckSeal compares the manifest in use, of the engine in the directory data,
-// with its seal in dir. The error wraps ErrCorrupt. Without a seal there is
-// nothing to compare.
+// CheckSeal compares the current manifest of the engine in the directory data with the seal in dir. The error wraps ErrCorrupt
+// if they do not match. A missing seal is not an error.
 func CheckSeal(fsys vfs.FS, dir, data string) error {
 	newest, serial, err := sealedManifest(fsys, dir, data)
 	if err == nil && newest.file != 0 && newest.serial < serial {
@@ -214,8 +208,8 @@ func CheckSeal(fsys vfs.FS, dir, data string) error {
 	return newest.check(fsys, fsys.PathJoin(data, manifestName(newest.file)))
 }
 
-// sealedManifest returns the newest record of the manifest in use, and the highest serial of all. A manifest without a record gets
-// one for no bytes, with serial 0.
+// sealedManifest returns the newest record of the manifest in use, and the highest serial of all manifest records. If the
+// manifest has no record, it returns one with size 0 and serial 0.
 func sealedManifest(fsys vfs.FS, dir, data string) (newest sealRecord, serial uint64, err error) {
 	records, _, err := readSeal(fsys, dir)
 	if err != nil {
@@ -234,7 +228,7 @@ func sealedManifest(fsys vfs.FS, dir, data string) (newest sealRecord, serial ui
 
 func manifestName(number uint64) string { return fmt.Sprintf("%s%06d", manifestTag, number) }
 
-// check compares a file with its record.
+// check verifies that the file at path starts with the bytes that the record describes.
 func (r sealRecord) check(fsys vfs.FS, path string) error {
 	f, err := fsys.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -12,9 +12,10 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// The engine replays the logs that it finds, as far as they go, and would not miss one that was removed or cut. So the seal
-// has a second ring of slots, one for each of the latest logs. No write waits for a sync of these: a slot gets the first
-// and the last sync of its log at once, and others from the Patrol. Each record was true when it was written, so it may be lost or late.
+// The engine replays whatever logs it finds, and would not notice that one was removed or truncated. So the seal has a second
+// ring, with one slot for each of the latest logs. No write waits for these slots to be synced. A slot is written immediately after
+// the first sync of its log and when the log is closed, and periodically by the scrubber (Patrol) in between. A record was true
+// when it was written, so a lost or outdated record never causes a false alarm.
 
 func logName(number uint64) string { return fmt.Sprintf("%06d.log", number) }
 
@@ -30,18 +31,20 @@ func (s *Seal) beginLog(path string) *fileDigest {
 	return &fileDigest{number: uint64(number), hash: xxhash.New()}
 }
 
-// noteLog remembers a sync of a log. first says that the log had no synced writes before.
+// noteLog records a sync of a log in memory, and returns the record of the newest log. first is true if this is the first sync
+// that covers any writes.
 func (s *Seal) noteLog(d *fileDigest) (r sealRecord, first bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.log.file == d.number && d.size > logHeaderBytes { // a shorter log has only the mark of its end
+	if s.log.file == d.number && d.size > logHeaderBytes { // a shorter log contains only its end-of-file chunk
 		first = s.log.size == 0
 		s.log.size, s.log.hash = d.size, d.hash.Sum64()
 	}
 	return s.log, first
 }
 
-// sealLog writes the record of a log, and reports whether it has. It does not wait for space: no write depends on the record.
+// sealLog writes the record of a log to the seal, and reports whether it succeeded. It does not wait for disk space, because no
+// write depends on the record.
 func (g *GuardFS) sealLog(r sealRecord, durable bool) bool {
 	if g.Fence.Down() {
 		return false
@@ -53,7 +56,8 @@ func (g *GuardFS) sealLog(r sealRecord, durable bool) bool {
 	return !IsTransient(err) && g.check("seal", logName(r.file), err)
 }
 
-// forgetLogs empties the ring once the engine has opened. The engine has flushed the earlier logs, or is new and uses their numbers again.
+// forgetLogs clears the ring of logs after the engine has opened. The records are obsolete: the engine has either flushed the
+// earlier logs, or is new and will reuse their numbers.
 func (g *GuardFS) forgetLogs() {
 	if _, logs, err := readSeal(g.FS, g.engine.Root); err == nil && len(logs) == 0 {
 		return

@@ -3,14 +3,14 @@ package diskio
 import "github.com/cespare/xxhash/v2"
 
 const (
-	// minStaggered is the size from which the flush of a memtable delays calls.
+	// minStaggered is the smallest memtable size whose flush noticeably delays requests.
 	minStaggered = 16 << 20
-	// staggerShare is the largest part of a memtable, one in so many, that a node leaves unused.
+	// staggerShare limits the reduction: a memtable shrinks by at most 1/staggerShare of its size.
 	staggerShare = 4
 )
 
-// Stagger returns a memtable size between three quarters of size and all of it, which depends on the name of a node. Replicas get the
-// same writes. With equal memtables they would all flush at once, and no quorum would be fast.
+// Stagger returns a memtable size between 75% and 100% of size, chosen by a hash of the node's name. Replicas receive the same
+// writes, so with equal memtables they would all flush at the same time, and every quorum would be slow.
 func Stagger(size int64, node string) int64 {
 	if size < minStaggered || node == "" {
 		return size

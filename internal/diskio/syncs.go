@@ -10,37 +10,35 @@ import (
 )
 
 const (
-	// slowSync is after how long a sync counts as slow: a disk that is busy takes some tens of
-	// milliseconds.
+	// slowSync is the duration from which a sync counts as slow. A disk that is merely busy takes tens of milliseconds.
 	slowSync = 500 * time.Millisecond
-	// hangingSync is the age from which a running sync counts as the P99.
+	// hangingSync is the age from which P99 returns the age of a running sync instead of the percentile.
 	hangingSync = 2 * time.Second
-	// slowPeriod is for how long a slow sync is remembered at least.
+	// slowPeriod is the length of a measurement period. A sync is remembered for between one and two periods.
 	slowPeriod = time.Minute
 )
 
-// Syncs knows how long syncs take, and how much time those have taken that were slow. The zero
-// Syncs is ready for use.
+// Syncs measures the latency of a disk's syncs, and the time spent in slow ones. The zero value is ready for use.
 type Syncs struct {
-	// Log and Data have the syncs of logs and of all other files since the start.
+	// Log and Data time the syncs of logs and of all other files, since the store was opened.
 	Log, Data base.Timer
-	// Stalled is the time in which all writes waited for flushes or compactions that lag behind, Slowed that in which some did
-	// for a moment.
+	// Stalled is the time during which all writes were blocked because flushes or compactions had fallen behind. Slowed is the
+	// time during which some writes were briefly delayed for that reason.
 	Stalled, Slowed base.BusyTime
 
 	epoch   atomic.Pointer[time.Time]
-	running atomic.Int64 // since when one runs, after the epoch; 0 if none does
-	writing atomic.Int64 // the same for a write, in which a disk may hang as well
-	ended   atomic.Int64 // when the latest sync ended
+	running atomic.Int64 // when a running sync started, encoded by markOf; 0 if none is running
+	writing atomic.Int64 // the same for a write, which can hang too
+	ended   atomic.Int64 // when the latest sync finished, encoded by markOf
 	took    latencyWindow
 
-	mu     sync.Mutex // protects the fields below; only slow syncs take it
-	period time.Time  // when the present period began
+	mu     sync.Mutex // protects the fields below; a sync acquires it only if it was slow
+	period time.Time  // when the current period began
 	now    time.Duration
-	before time.Duration // in the period before
+	before time.Duration // time spent in slow syncs in the previous period
 }
 
-// Sync runs one of the ways to sync a file; see the function Sync.
+// Sync is like the function Sync, and also measures the latency. name is the path of the file.
 func (s *Syncs) Sync(name string, fn func() error) error {
 	start := time.Now()
 	first := s.running.CompareAndSwap(0, s.markOf(start))
@@ -62,7 +60,7 @@ func (s *Syncs) Sync(name string, fn func() error) error {
 	return err
 }
 
-// Write runs a write to a file, so that it is seen if it hangs.
+// Write calls fn, which writes to a file, and tracks it so that a hanging write is detected.
 func (s *Syncs) Write(fn func() (int, error)) (int, error) {
 	if s.writing.CompareAndSwap(0, s.markOf(time.Now())) {
 		defer s.writing.Store(0)
@@ -70,7 +68,7 @@ func (s *Syncs) Write(fn func() (int, error)) (int, error) {
 	return fn()
 }
 
-// markOf returns a time as running and writing have it.
+// markOf encodes a time as a positive number of nanoseconds since s.epoch, which the first call sets.
 func (s *Syncs) markOf(at time.Time) int64 {
 	if s.epoch.Load() == nil {
 		s.epoch.CompareAndSwap(nil, new(at))
@@ -78,21 +76,21 @@ func (s *Syncs) markOf(at time.Time) int64 {
 	return max(int64(at.Sub(*s.epoch.Load())), 0) + 1
 }
 
-// BeginStall notes that a write begins to wait for flushes or compactions that lag behind. EndStall follows.
+// BeginStall records that a write starts to wait because flushes or compactions have fallen behind. EndStall must follow.
 func (s *Syncs) BeginStall() { s.Stalled.Begin(time.Now()) }
 
-// EndStall notes that the write goes on.
+// EndStall records that the stalled write resumes.
 func (s *Syncs) EndStall() { s.Stalled.End(time.Now()) }
 
-// SlowDown waits with a write that is slowed down, so that compactions keep up.
+// SlowDown calls wait, which delays a write so that compactions can keep up, and adds the delay to Slowed.
 func (s *Syncs) SlowDown(wait func()) {
 	s.Slowed.Begin(time.Now())
 	wait()
 	s.Slowed.End(time.Now())
 }
 
-// P99 returns how long 99 of 100 syncs took at most, in the last minute or two; 0 if there was none. While a sync
-// hangs, it is the age of that sync.
+// P99 returns the 99th percentile of the sync latency over the last one to two minutes, or 0 if there was no sync. While a sync
+// hangs, it returns the age of that sync.
 func (s *Syncs) P99() time.Duration { return s.percentile(s.took.p99) }
 
 // Tail is P99 for comparing with a limit. It is rounded down to a bucket bound, and ignores a few isolated slow syncs.
@@ -115,7 +113,7 @@ func (s *Syncs) observeSlow(took time.Duration) {
 	s.now += took
 }
 
-// rotate begins another period if it is time. The caller holds mu.
+// rotate starts a new period if the current one is over. The caller holds mu.
 func (s *Syncs) rotate() {
 	switch passed := time.Since(s.period); {
 	case passed >= 2*slowPeriod:
@@ -128,8 +126,7 @@ func (s *Syncs) rotate() {
 	}
 }
 
-// Slow returns how long slow syncs have taken in the last minute or two, one that still runs
-// among them.
+// Slow returns the total time spent in slow syncs over the last one to two minutes, including a sync that is still running.
 func (s *Syncs) Slow() time.Duration {
 	s.mu.Lock()
 	s.rotate()
@@ -141,7 +138,8 @@ func (s *Syncs) Slow() time.Duration {
 	return total
 }
 
-// Silent returns for how long the disk has had something to do and has ended no sync. One slow file among others does not count.
+// Silent returns how long an operation has been pending without any sync finishing. It stays low if only one file is slow while
+// others are being synced.
 func (s *Syncs) Silent() time.Duration {
 	waits := s.waits()
 	if waits == 0 {
@@ -150,7 +148,7 @@ func (s *Syncs) Silent() time.Duration {
 	return min(waits, time.Since(*s.epoch.Load())-time.Duration(s.ended.Load()))
 }
 
-// waits returns for how long a sync or a write has been running; 0 if none is.
+// waits returns how long the tracked sync or write has been running, whichever is longer, or 0 if neither is running.
 func (s *Syncs) waits() (longest time.Duration) {
 	for _, mark := range []int64{s.running.Load(), s.writing.Load()} {
 		if mark != 0 {

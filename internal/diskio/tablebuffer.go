@@ -2,11 +2,11 @@ package diskio
 
 import "bufio"
 
-// tableBufferBytes is the size of the writes to a data file. The engine would make a system call for each block, and the file
-// system would allocate pages and record the new size for each.
+// tableBufferBytes is the size of the write buffer of a data file. Without a buffer, the engine would make a system call for each
+// block, and the file system would allocate pages and update the file size each time.
 const tableBufferBytes = 256 << 10
 
-// unbuffered appends to a file at once.
+// unbuffered is a writer that appends directly to a guardFile, bypassing its buffer.
 type unbuffered struct{ f *guardFile }
 
 // Write implements io.Writer.
@@ -18,7 +18,7 @@ func (u unbuffered) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// collect appends to a table by way of its buffer. The engine reads a table only after it has synced and closed it.
+// collect appends to a table through its buffer. That is safe because the engine reads a table only after syncing and closing it.
 func (f *guardFile) collect(p []byte) (int, error) {
 	if f.abandoned != nil {
 		return 0, f.abandoned
@@ -32,7 +32,7 @@ func (f *guardFile) collect(p []byte) (int, error) {
 	return f.buffer.Write(p)
 }
 
-// flush writes the buffer out and gives it back. After an error, also one of an earlier write, the file is abandoned.
+// flush writes out the buffer and returns it to the pool. If this or an earlier write has failed, the file is abandoned.
 func (f *guardFile) flush() error {
 	if f.buffer == nil {
 		return f.abandoned

@@ -11,22 +11,24 @@ import (
 
 const (
 	flushCategory = "pebble-memtable-flush"
-	// After each piece of a table, a job rests for at most this multiple of the time that the piece took.
+	// After writing each piece of a table, a flush or compaction sleeps for at most this multiple of the time that the piece took.
 	flushRest, compactionRest = 6, 3
-	// maxPieceTime bounds the time that counts for a piece, so that a disk that is slow already is not slowed down much more.
+	// maxPieceTime caps the measured time of a piece, so that a disk that is already slow is not slowed down much more.
 	maxPieceTime = 10 * time.Millisecond
-	// writeLead is how many times as fast as the incoming writes a flush must be to rest. It then ends long before the next is due.
+	// writeLead is the factor by which a flush must outpace the incoming writes before it may pause. The flush then still finishes
+	// long before the next one is due.
 	writeLead = 3
-	// storeLead is the same for the compactions of a store, which rewrite each byte several times. With heavy writes they never
-	// rest, because L0 would grow meanwhile.
+	// storeLead is the same factor for the compactions of a data store, which rewrite each byte several times. Under heavy writes
+	// they never pause, because level 0 (L0) of the engine would grow in the meantime.
 	storeLead = 8
-	// activeTime is how long after the last write jobs still rest.
+	// activeTime is how long after its last write an engine counts as active. Jobs pause only while it is.
 	activeTime = 250 * time.Millisecond
 )
 
-// TablePace decides when the flushes and compactions of an engine rest in their Pacer. At full speed they fill the queue of the
-// disk, and log syncs and reads wait behind them. They rest only while they have time, so the rests do not limit writes.
-// It is safe for concurrent use. With a nil TablePace no job rests.
+// TablePace throttles the flushes and compactions of an engine, here called jobs. A job pauses after each piece of a
+// table that it writes, where a piece is one write buffer. At full speed, jobs would fill the disk's queue, and log syncs and reads
+// would wait for them. A job pauses only while it is well ahead of the incoming writes, so the pauses do not limit throughput.
+// TablePace is safe for concurrent use. With a nil TablePace, no job pauses.
 type TablePace struct {
 	written  func() int64
 	diskFull func() bool
@@ -38,19 +40,19 @@ type TablePace struct {
 // tableJob is the state of the flushes, or of the compactions, of an engine.
 type tableJob struct {
 	pacer *Pacer
-	lead  int64         // how many times as fast as the writes the job must be to rest
-	slack atomic.Uint64 // holds a float64 from 0 to 1 that scales the rests
+	lead  int64         // the factor by which the job must outpace the incoming writes to pause
+	slack atomic.Uint64 // holds a float64 from 0 to 1 that scales the pauses
 
 	mu       sync.Mutex // protects the fields below
-	credit   int64      // bytes by which the job is ahead of lead times the writes
-	written  int64      // by the engine's users, at the last piece
+	credit   int64      // bytes that the job has written, minus lead times the incoming bytes
+	written  int64      // the total of incoming bytes at the time of the last piece
 	activeAt time.Time  // when written last changed
 	pieceAt  time.Time  // when the last piece was written
 	restedAt time.Time
 }
 
-// NewStorePace returns the TablePace of a store, whose compactions rest at most as far as SetSlack allows. written returns how many bytes
-// the engine's users have written. Neither function may block.
+// NewStorePace returns the TablePace for a data store. SetSlack scales the pauses of its compactions. written returns the total
+// number of bytes written to the engine, and diskFull reports whether the disk is full. Neither function may block.
 func NewStorePace(written func() int64, diskFull func() bool) *TablePace {
 	p := &TablePace{written: written, diskFull: diskFull}
 	p.flushes.configure(flushRest, writeLead)
@@ -58,7 +60,7 @@ func NewStorePace(written func() int64, diskFull func() bool) *TablePace {
 	return p
 }
 
-// NewLogPace is NewStorePace for a log. Its compactions rewrite each byte about once, so they rest like flushes.
+// NewLogPace is NewStorePace for the Raft log store. Its compactions rewrite each byte about once, so they pause like flushes.
 func NewLogPace(written func() int64, diskFull func() bool) *TablePace {
 	p := NewStorePace(written, diskFull)
 	p.compactions.configure(flushRest, writeLead)
@@ -70,12 +72,12 @@ func (j *tableJob) configure(rest int, lead int64) {
 	j.slack.Store(math.Float64bits(1))
 }
 
-// SetSlack scales the rests of a store's compactions, from 0 for none to 1. Other values count as the nearer of these.
+// SetSlack scales the pauses of a store's compactions, from 0 (no pauses) to 1 (full pauses). Other values are clamped.
 func (p *TablePace) SetSlack(slack float64) {
 	p.compactions.slack.Store(math.Float64bits(min(max(slack, 0), 1)))
 }
 
-// CompactionRestedWithin reports whether a compaction has rested within the last d.
+// CompactionRestedWithin reports whether a compaction has paused within the last d.
 func (p *TablePace) CompactionRestedWithin(d time.Duration) bool {
 	j := &p.compactions
 	j.mu.Lock()
@@ -83,7 +85,7 @@ func (p *TablePace) CompactionRestedWithin(d time.Duration) bool {
 	return time.Since(j.restedAt) < d
 }
 
-// beginTable returns the job that writes a new table of a category, or nil if it never rests.
+// beginTable returns the job that writes a new table of a category, or nil if it never pauses.
 func (p *TablePace) beginTable(category vfs.DiskWriteCategory) *tableJob {
 	var j *tableJob
 	switch {
@@ -98,13 +100,13 @@ func (p *TablePace) beginTable(category vfs.DiskWriteCategory) *tableJob {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if time.Since(j.pieceAt) > activeTime { // a new job, which owes nothing for earlier writes
+	if time.Since(j.pieceAt) > activeTime { // a new flush or compaction, which is not charged for earlier writes
 		j.credit, j.written = 0, p.written()
 	}
 	return j
 }
 
-// restAfter returns how long a job rests after a piece of n bytes that took so long.
+// restAfter returns how long a job must pause after a piece of n bytes, whose duration was took.
 func (p *TablePace) restAfter(j *tableJob, n int, took time.Duration) time.Duration {
 	now, written := time.Now(), p.written()
 	j.mu.Lock()
@@ -126,7 +128,7 @@ func (p *TablePace) restAfter(j *tableJob, n int, took time.Duration) time.Durat
 	return j.pacer.reserve(time.Duration(share*float64(min(took, maxPieceTime))), now)
 }
 
-// rest is called after a piece of a table was written. A manual compaction never rests, because its caller waits.
+// rest sleeps, if necessary, after a piece of n bytes was written. A manual compaction never pauses, because its caller waits.
 func (f *guardFile) rest(n int) {
 	manual := f.compaction && f.g.Hold.isLifted()
 	if f.job == nil || manual {

@@ -7,11 +7,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Unreadable remembers the data file that the disk has last failed to read. A bad sector shows so, and so does damage on a file
-// system with checksums. The zero value knows no such file.
+// Unreadable records the data file that the disk most recently failed to read. The cause may be a bad sector, or corruption on
+// a file system with checksums. The zero value records no file.
 type Unreadable struct{ path atomic.Pointer[string] }
 
-// Note remembers a file if the error of its read is one of the disk, and reports whether it is.
+// Note records path if err, the result of reading the file, is a disk error. It reports whether that is the case.
 func (u *Unreadable) Note(path string, err error) bool {
 	if err == nil || !IsUnreadable(err) || IsExhausted(err) {
 		return false
@@ -20,7 +20,7 @@ func (u *Unreadable) Note(path string, err error) bool {
 	return true
 }
 
-// File returns the path of the file; "" if there is none.
+// File returns the path of the recorded file, or "" if there is none.
 func (u *Unreadable) File() string {
 	if path := u.path.Load(); path != nil {
 		return *path
@@ -28,7 +28,7 @@ func (u *Unreadable) File() string {
 	return ""
 }
 
-// Forget is called for a file that can be read again, or is gone.
+// Forget clears the record of path. It is called when that file is readable again, or has been removed.
 func (u *Unreadable) Forget(path string) {
 	if known := u.path.Load(); known != nil && *known == path {
 		u.path.CompareAndSwap(known, nil)
@@ -43,7 +43,7 @@ type tableReader struct {
 	unreadable *Unreadable
 }
 
-// finishedTable returns an open data file as a tableReader. It closes the file after an error.
+// finishedTable wraps f, a completely written data file, in a tableReader. It closes f on failure.
 func (g *GuardFS) finishedTable(f vfs.File, path string) (vfs.File, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -52,7 +52,7 @@ func (g *GuardFS) finishedTable(f vfs.File, path string) (vfs.File, error) {
 	return &tableReader{File: f, path: path, info: info, unreadable: &g.Unreadable}, nil
 }
 
-// Stat implements vfs.File. It cannot fail: the engine would leave the file open then.
+// Stat implements vfs.File. It returns a cached result, because the engine would leak the open file if Stat failed.
 func (f *tableReader) Stat() (vfs.FileInfo, error) { return f.info, nil }
 
 // ReadAt implements vfs.File.

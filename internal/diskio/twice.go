@@ -10,23 +10,25 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// CopySuffix ends the name of the second copy of a small file without which a directory is of no use.
+// CopySuffix is appended to the name of an essential small file, such as IDENTITY, to name its second copy.
 const CopySuffix = ".copy"
 
-// Twice is a small file that has a second copy.
+// Twice is the result of reading a small file that is stored twice: under its own name, and as a copy with CopySuffix.
 type Twice struct {
-	Data  []byte // of the file or, if that is damaged or missing, of the copy
-	Copy  []byte // nil if the copy is damaged or missing
-	Fault error  // what is wrong with the file; nil if Data are its own
+	Data  []byte // the contents of the file, or of the copy if the file is corrupt or missing
+	Copy  []byte // the contents of the copy; nil if it is corrupt or missing
+	Fault error  // why Data had to be taken from the copy; nil if it comes from the file
 }
 
-// Same reports whether the file and its copy are both sound and have the same contents.
+// Same reports whether the file and its copy are both intact and have the same contents.
 func (t Twice) Same() bool { return t.Fault == nil && t.Copy != nil && bytes.Equal(t.Data, t.Copy) }
 
-// ReadTwice reads at most limit bytes of a file and of its copy. check returns an error for damaged contents. The
-// copy takes the place of an empty file, too, unless it is empty itself. It never takes the place of a file for which check returns base.ErrInvalid, such as one of a newer version. The error
-// is that of the file: it wraps fs.ErrNotExist if that is missing and its copy is of no use. A lack of descriptors or memory is returned as
-// it is, since it says nothing about either file.
+// ReadTwice reads at most limit bytes each of a file and of its copy. check must return an error for corrupt contents. The copy
+// is used if the file is missing or corrupt, or if the file is empty and the copy is not. It is never used if check returns
+// base.ErrInvalid for the file, as for one written by a newer version.
+//
+// If neither can be used, the error is normally that of the file, and wraps fs.ErrNotExist if the file is missing. A lack of file
+// descriptors or memory is returned unchanged, because it says nothing about either file.
 func ReadTwice(fsys vfs.FS, path string, limit int64, check func([]byte) error) (Twice, error) {
 	read := func(path string) ([]byte, error) {
 		data, err := ReadFile(fsys, path, limit)
@@ -42,7 +44,7 @@ func ReadTwice(fsys vfs.FS, path string, limit int64, check func([]byte) error) 
 	} else if again == nil {
 		again = []byte{}
 	}
-	if fault == nil && len(data) == 0 && len(again) > 0 { // ReplaceTwice leaves no such pair
+	if fault == nil && len(data) == 0 && len(again) > 0 { // ReplaceTwice cannot cause this state
 		fault = fmt.Errorf("%w: %s is empty", base.ErrCorrupt, fsys.PathBase(path))
 	}
 	switch {
@@ -50,7 +52,7 @@ func ReadTwice(fsys vfs.FS, path string, limit int64, check func([]byte) error) 
 		return Twice{Data: data, Copy: again}, nil
 	case IsExhausted(fault):
 		return Twice{}, fault
-	case IsExhausted(err), IsUnreadable(err) && !IsUnreadable(fault) && !errors.Is(fault, base.ErrInvalid): // the copy may be sound
+	case IsExhausted(err), IsUnreadable(err) && !IsUnreadable(fault) && !errors.Is(fault, base.ErrInvalid): // the copy may be intact
 		return Twice{}, err
 	case errors.Is(fault, base.ErrCorrupt) && errors.Is(err, base.ErrCorrupt):
 		return Twice{}, fmt.Errorf("%w; its copy is also corrupt: restore a backup or, in a cluster, restart the node with an empty directory", fault)
@@ -60,7 +62,7 @@ func ReadTwice(fsys vfs.FS, path string, limit int64, check func([]byte) error) 
 	return Twice{Data: again, Copy: again, Fault: fault}, nil
 }
 
-// ReplaceTwice replaces a file and its copy. The copy comes first: if a crash or a full disk ends the call between the
+// ReplaceTwice replaces a file and its copy. It writes the copy first, so if a crash or a full disk interrupts it between the
 // two, the file still has its old contents.
 func ReplaceTwice(fsys vfs.FS, path string, data []byte) error {
 	if err := ReplaceFile(fsys, path+CopySuffix, data); err != nil {

@@ -7,22 +7,22 @@ import (
 	"github.com/distributedcache/cache/internal/base/poison"
 )
 
-// maxUnsyncedBytes bounds what an Unsynced keeps. Logs and manifests, which it is for, are synced
-// with each commit, so this is the largest commit, or what relaxed writes of one interval take.
+// maxUnsyncedBytes limits how much an Unsynced keeps, in parts of unsyncedPartBytes. Logs and manifests are synced with each
+// commit, so the limit must cover the largest commit, or the Relaxed writes of one sync interval.
 const (
 	maxUnsyncedBytes  = 16 << 20
 	unsyncedPartBytes = 64 << 10
 )
 
-// Unsynced is what was written to a file since its last sync, so that it can be written again if that
-// fails for want of space.
+// Unsynced keeps a copy of the writes to a file since its last sync, so that they can be repeated if the next sync fails for
+// lack of space.
 type Unsynced struct {
-	pool  *sync.Pool // of the guard: logs are written fast, and each for a short time
+	pool  *sync.Pool // shared by all files of the Guard, because logs are written quickly and are short-lived
 	parts []unsyncedPart
 	bytes int
 }
 
-// unsyncedPart has the first size bytes of its memory.
+// unsyncedPart is a contiguous run of written bytes. memory[:size] belongs at offset in the file.
 type unsyncedPart struct {
 	offset int64
 	size   int
@@ -32,7 +32,7 @@ type unsyncedPart struct {
 // NewUnsynced returns an Unsynced for a file that has been synced.
 func (g *Guard) NewUnsynced() Unsynced { return Unsynced{pool: &g.memory} }
 
-// errForgotten is returned for a file of which too much was written since its last sync.
+// errForgotten is returned by Rewrite if more than maxUnsyncedBytes were written since the last sync.
 var errForgotten = errors.New("too much unsynced data to retry the write")
 
 // Wrote takes a copy of what was written at an offset.
@@ -50,7 +50,7 @@ func (u *Unsynced) Wrote(p []byte, offset int64) {
 	}
 }
 
-// partAt returns a part that has room and ends at an offset.
+// partAt returns a part that ends at offset and has free room. It adds a part if necessary.
 func (u *Unsynced) partAt(offset int64) *unsyncedPart {
 	if n := len(u.parts); n > 0 {
 		if last := &u.parts[n-1]; last.offset+int64(last.size) == offset && last.size < unsyncedPartBytes {
@@ -74,8 +74,8 @@ func (u *Unsynced) release() {
 	u.parts = u.parts[:0]
 }
 
-// Synced forgets everything, since it is durable. If nothing was written it changes nothing, so that
-// several goroutines may sync a directory at once.
+// Synced discards the copied writes after a successful sync. It modifies nothing if there were no writes, so several goroutines
+// may sync the same directory concurrently.
 func (u *Unsynced) Synced() {
 	if u.bytes == 0 {
 		return
@@ -84,7 +84,7 @@ func (u *Unsynced) Synced() {
 	u.bytes = 0
 }
 
-// Rewrite writes everything again with the WriteAt of the file.
+// Rewrite repeats all writes since the last sync. writeAt is the file's WriteAt method.
 func (u *Unsynced) Rewrite(writeAt func(p []byte, offset int64) (int, error)) error {
 	if u.bytes > maxUnsyncedBytes {
 		return errForgotten

@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	// readLimit and otherLimit are the ages from which an operation hangs. A read fetches a block, while a sync, or the lookup of a
-	// name behind one, may wait for megabytes on a busy disk.
+	// readLimit and otherLimit are the ages from which a read, or any other operation, counts as hanging. A read fetches one
+	// block, whereas a sync, or a path lookup that is queued after a sync, may have to wait for megabytes on a busy disk.
 	readLimit, otherLimit = 3 * time.Second, 10 * time.Second
-	// slowRead is ten times as long as a spinning disk takes for a block.
+	// slowRead is the duration from which a read counts as slow. It is ten times what a spinning disk needs for a block.
 	slowRead = 100 * time.Millisecond
-	// lostLimit is the age from which a disk is not merely busy.
+	// lostLimit is the age from which a hanging operation is given up as lost. A disk that is merely busy responds sooner.
 	lostLimit = time.Minute
-	// runPatience is how long UnlessLost waits at least: its work may not need the operation that hangs.
+	// runPatience is the minimum time that UnlessLost waits, because its work may not depend on the hanging operation.
 	runPatience = 5 * time.Second
-	// maxLookGap bounds the time that one look adds to an age, so that a pause of the process is no hang of its disk.
+	// maxLookGap limits how much one call of Look adds to an age, so that a paused process does not look like a hanging disk.
 	maxLookGap = 1500 * time.Millisecond
 )
 
-// Watchdog finds operations of a disk that do not return. One is enough to stop a replica, also while all others work. The zero
-// Watchdog is ready for use, and has no goroutine: its owner calls Look at least once a second.
+// Watchdog detects disk operations that hang. A single one can stop a replica, even while all other operations succeed. The
+// zero Watchdog is ready for use. It has no goroutine of its own, so its owner must call Look at least once a second.
 type Watchdog struct {
 	reads, others pending
 	slowReads     atomic.Int64 // a time.Duration; see SlowReads
@@ -33,13 +33,13 @@ type Watchdog struct {
 	looked time.Time
 }
 
-// Hang is an operation that has not returned. The zero Hang is none.
+// Hang describes an operation that has not returned. The zero Hang means that no operation hangs.
 type Hang struct {
 	Age  time.Duration
 	Read bool
 }
 
-// Lost reports whether the operation is not worth waiting for any more.
+// Lost reports whether the operation has hung for so long that callers should stop waiting for it.
 func (h Hang) Lost() bool { return h.Age >= lostLimit }
 
 // String implements fmt.Stringer.
@@ -51,7 +51,7 @@ func (h Hang) String() string {
 	return fmt.Sprintf("the disk is not responding: %s has been blocked for %v", kind, h.Age.Round(time.Second))
 }
 
-// Look returns an operation that hangs, if there is one. A nil Watchdog finds none.
+// Look checks the running operations, and returns one that hangs, if there is one. A nil Watchdog finds none.
 func (w *Watchdog) Look() (_ Hang, found bool) {
 	if w == nil {
 		return Hang{}, false
@@ -70,7 +70,7 @@ func (w *Watchdog) Look() (_ Hang, found bool) {
 	return Hang{}, false
 }
 
-// SlowReads returns the time that slow reads have taken since the start. A mean would hide them among the reads from memory.
+// SlowReads returns the total time spent in slow reads. An average over all reads would be dominated by hits in the page cache.
 func (w *Watchdog) SlowReads() time.Duration { return time.Duration(w.slowReads.Load()) }
 
 func (w *Watchdog) endRead(g *generation, began time.Time) {
@@ -80,8 +80,8 @@ func (w *Watchdog) endRead(g *generation, began time.Time) {
 	}
 }
 
-// UnlessLost returns the result of work, or an error that wraps base.ErrUnavailable once an operation is lost. Then work goes on in
-// the background, since nothing interrupts a system call.
+// UnlessLost runs work and returns its result. If a disk operation hangs for lostLimit, it returns an error that wraps
+// base.ErrUnavailable instead. work then continues in the background, because a system call cannot be interrupted.
 func (w *Watchdog) UnlessLost(work func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- work() }()
@@ -97,12 +97,12 @@ func (w *Watchdog) UnlessLost(work func() error) error {
 	}
 }
 
-// pending counts running operations in two generations, so that an operation needs no lock. New operations join
-// the young generation, which becomes the old one once that is empty.
+// pending counts running operations in two generations, so that an operation needs no lock. New operations join the young
+// generation. When the old generation has no operations left, the two swap roles.
 type pending struct {
-	young   atomic.Uint32 // the index in running
+	young   atomic.Uint32 // the index in running of the young generation
 	running [2]generation
-	age     time.Duration // of the old generation
+	age     time.Duration // time since the last swap, which all operations of the old generation predate
 }
 
 // generation is a number of running operations.
@@ -116,7 +116,7 @@ func (p *pending) begin() *generation {
 
 func (g *generation) end() { g.Add(-1) }
 
-// look returns a lower bound for the age of the oldest operation.
+// look advances the clock by passed, and returns a lower bound on the age of the oldest running operation.
 func (p *pending) look(passed time.Duration) time.Duration {
 	p.age += passed
 	if old := 1 - p.young.Load(); p.running[old].Load() == 0 {

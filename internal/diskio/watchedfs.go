@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// FS returns a file system whose operations the Watchdog sees.
+// FS wraps inner in a file system whose operations the Watchdog monitors.
 func (w *Watchdog) FS(inner vfs.FS) vfs.FS { return &watchedFS{inner, w} }
 
 type watchedFS struct {

@@ -10,10 +10,11 @@ import (
 const (
 	// zeroBytes is how many zeros are written ahead of a log at a time.
 	zeroBytes = 256 << 10
-	// smallCommit is the size up to which a metadata update costs more than writing the blocks twice.
+	// smallCommit is the largest average commit size for which zeros are written. Up to this size, updating the file's metadata
+	// costs more than writing each block twice.
 	smallCommit = 24 << 10
-	// syncsBeforeZeros spares logs that are hardly used. It also makes the header of an encrypted log durable first: torn and
-	// followed by zeros, it would look damaged.
+	// syncsBeforeZeros is how often a log is synced before zeros are written, which skips logs that are hardly used. It also
+	// makes the header of an encrypted log durable first. A torn header followed by zeros would look corrupt.
 	syncsBeforeZeros = 8
 )
 
@@ -59,10 +60,10 @@ type zeroedLog struct {
 	fs  *zeroingFS
 	dir string
 
-	end    int64 // of what the engine has written
-	synced int64 // end at the last sync
-	filled int64 // up to where no zeros are needed, or possible
-	usual  int64 // average size of a commit
+	end    int64 // the end of the engine's writes
+	synced int64 // the value of end at the last sync
+	filled int64 // the offset at which the next zeros are due
+	usual  int64 // moving average of the commit size
 	syncs  int
 }
 
@@ -88,7 +89,8 @@ func (f *zeroedLog) SyncData() error {
 	return err
 }
 
-// fill writes zeros after the end, unless the file is longer already. They are optional, so errors are left to the next write.
+// fill writes zeros after end, unless the file is already longer. It ignores errors, because the zeros are optional and the next
+// write will report a real failure.
 func (f *zeroedLog) fill() {
 	if info, err := f.Stat(); err == nil && info.Size() > f.end {
 		f.filled = info.Size()
