@@ -7,21 +7,21 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// writeBytes bounds the buffer in which a file encrypts what it is given.
+// writeBytes limits the size of the buffer in which a file encrypts a write.
 const writeBytes = 64 << 10
 
 // file is an encrypted file that is open.
 type file struct {
 	vfs.File
 	key fileKey
-	// appends says that the file was opened by Create or for reuse, so that Write of the
-	// inner one goes on behind the header. Others write at positions.
+	// appends is true if the file was opened by Create or ReuseForWrite. The position of the underlying file then follows the
+	// header, so its Write can be used. Otherwise all writes use WriteAt.
 	appends bool
-	// empty says that the power failed before anything was there. For reading only.
+	// empty is true if the file has no header and no contents, as after a power failure. Such a file is only read.
 	empty bool
 
 	rpos, wpos int64
-	// out is the keystream at outAt; nil: there is none yet.
+	// out is the keystream for writes, positioned at the offset outAt. It is nil before the first write.
 	out   cipher.Stream
 	outAt int64
 	buf   []byte
@@ -62,7 +62,7 @@ func (f *file) Write(p []byte) (int, error) {
 // WriteAt implements vfs.File.
 func (f *file) WriteAt(p []byte, off int64) (int, error) { return f.write(p, off, false) }
 
-// write encrypts p for the place off. It leaves p as it is: a caller writes it again if the disk was full.
+// write encrypts p and writes it at the offset off. It does not modify p, because the caller retries if the disk is full.
 func (f *file) write(p []byte, off int64, appends bool) (done int, err error) {
 	for done < len(p) && err == nil {
 		part, at := p[done:min(len(p), done+writeBytes)], off+int64(done)
@@ -112,7 +112,7 @@ func (f *file) Stat() (vfs.FileInfo, error) {
 	return contents(info), nil
 }
 
-// contents returns what the caller of an encrypted file sees of it.
+// contents returns the info of an encrypted file with the size of its plaintext, which excludes the header.
 func contents(info vfs.FileInfo) vfs.FileInfo {
 	return contentsInfo{info, max(info.Size()-headerBytes, 0)}
 }

@@ -13,25 +13,25 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// fileSystem encrypts all but what Plain names.
+// fileSystem is a vfs.FS that encrypts all files except those for which Plain is true.
 type fileSystem struct {
 	vfs.FS
 	keys *Keys
 }
 
-// Plain reports whether a file is never encrypted: what has to be read before the keys are
-// there, and what holds no data and is overwritten in place.
+// Plain reports whether a file is always stored unencrypted. These are the files that must be read before the keys are
+// available, and those that hold no user data and are overwritten in place.
 func Plain(path string) bool {
 	name := path[strings.LastIndexAny(path, `/\`)+1:]
 	switch strings.TrimSuffix(strings.TrimSuffix(name, ".tmp"), diskio.CopySuffix) {
 	case KeysFile, diskio.LockFile, diskio.SealFile, "IDENTITY":
 		return true
 	}
-	return strings.HasPrefix(name, diskio.MarkerPrefix) // of a marker only the name counts
+	return strings.HasPrefix(name, diskio.MarkerPrefix) // a marker is empty: only its name matters
 }
 
-// create puts a header into a file that is to be written from its beginning. s is the state in which it was
-// found that new files are encrypted.
+// create writes a header to f, which is positioned at its start, and returns it as an encrypted file. If durable is set, the
+// header is synced. The caller must have checked that s has a current key. f is closed on failure.
 func (s *keyState) create(f vfs.File, durable bool) (vfs.File, error) {
 	header, key, err := s.newHeader()
 	if err == nil {
@@ -67,18 +67,18 @@ func (c *fileSystem) createFile(name string, category vfs.DiskWriteCategory) (vf
 	if err != nil || Plain(name) || s.current == 0 {
 		return f, err
 	}
-	// A log is read after a crash even if it was never synced: without this, its
-	// contents might be there and its header not.
+	// The header of a log is synced at once. A log is read after a crash even if it was never synced, so its contents could
+	// otherwise survive without the header.
 	return s.create(f, strings.HasSuffix(name, ".log"))
 }
 
-// ReuseForWrite implements vfs.FS. The new header makes noise of what is in the file, which
-// is what its next user has to take the rest of a reused file for anyway. It is synced: a power failure
-// could leave the old one, and its data key is dropped when no file seems to need it.
+// ReuseForWrite implements vfs.FS. The file gets a new header and key, so its old contents decrypt to garbage. That is harmless,
+// because the engine already ignores whatever follows its own writes in a reused log. The header is synced: otherwise a power
+// failure could bring back the old header, after its data key has been dropped as unused.
 func (c *fileSystem) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	s := c.keys.state.Load()
-	if s.current == 0 { // what is there may be encrypted, and would look like a header
-		_ = c.FS.Remove(oldname) // it may have been removed before
+	if s.current == 0 { // encryption is off, and an old header would make the new contents look encrypted
+		_ = c.FS.Remove(oldname) // an earlier attempt may have removed it
 		return c.FS.Create(newname, category)
 	}
 	f, err := diskio.Reuse(c.FS, oldname, newname, category)
@@ -115,7 +115,7 @@ func (c *fileSystem) openFile(name string, opts []vfs.OpenOption) (vfs.File, err
 	return opened, nil
 }
 
-// open reads the header of a file.
+// open reads the header of f, and returns a file that decrypts f, or f itself if it is not encrypted.
 func (c *fileSystem) open(name string, f vfs.File) (vfs.File, error) {
 	start, err := readStart(f)
 	if err != nil {
@@ -154,7 +154,7 @@ func (c *fileSystem) OpenReadWrite(name string, category vfs.DiskWriteCategory, 
 	return opened, nil
 }
 
-// begin makes an empty file, open for writing anywhere, an encrypted one.
+// begin writes a header to an empty file that was opened by OpenReadWrite, unless encryption is turned off.
 func (c *fileSystem) begin(f vfs.File) (vfs.File, error) {
 	s := c.keys.state.Load()
 	if s.current == 0 {
@@ -192,7 +192,7 @@ func (c *fileSystem) Lock(name string) (io.Closer, error) { return diskio.Lock(c
 // Unwrap implements vfs.FS.
 func (c *fileSystem) Unwrap() vfs.FS { return c.FS }
 
-// readStart returns the first bytes of a file, as many as a header has or as there are.
+// readStart returns the first headerBytes bytes of a file, or the whole file if it is shorter.
 func readStart(f vfs.File) ([]byte, error) {
 	start := make([]byte, headerBytes)
 	n, err := f.ReadAt(start, 0)
@@ -202,7 +202,7 @@ func readStart(f vfs.File) ([]byte, error) {
 	return start[:n], err
 }
 
-// form is what the first bytes of a file say about it.
+// form classifies a file by its first bytes.
 type form int
 
 const (
@@ -211,15 +211,15 @@ const (
 	formBlank // the power failed before the file had a header
 )
 
-// formOf tells the form of a file. The error wraps ErrCorrupt for a file that is not
-// encrypted, unless plain ones are accepted, and for one whose header is gone.
+// formOf returns the form of f, whose first bytes are start. plain is whether unencrypted files are accepted. If they are not,
+// the error wraps ErrCorrupt for an unencrypted file, and for a file whose header was lost.
 func formOf(f vfs.File, start []byte, plain bool) (form, error) {
 	switch {
 	case len(start) == 0:
 		return formBlank, nil
 	case len(start) == headerBytes && resemblesMagic(start):
 		return formEncrypted, nil
-	case plain: // also if it begins with zeros: a power failure may take the beginning of a log and leave the rest
+	case plain: // even if it starts with zeros: a power failure can lose the start of a log and keep the rest
 		return formPlain, nil
 	case len(start) == headerBytes && isZero(start):
 		return formBlank, onlyZeros(f)
@@ -229,8 +229,7 @@ func formOf(f vfs.File, start []byte, plain bool) (form, error) {
 	return 0, fmt.Errorf("%w: unencrypted file in an encrypted directory", base.ErrCorrupt)
 }
 
-// resemblesMagic reports whether start is meant to be a header; a byte of the magic may
-// have rotted.
+// resemblesMagic reports whether start begins with the magic of a header, allowing for one corrupt byte.
 func resemblesMagic(start []byte) bool {
 	same := 0
 	for i := range len(magic) {
@@ -241,8 +240,8 @@ func resemblesMagic(start []byte) bool {
 	return same >= len(magic)-1
 }
 
-// onlyZeros returns an error if there is anything in a file that begins with zeros. The
-// header is written first, so it was there.
+// onlyZeros returns an error unless the whole file consists of zeros. It is called for a file with zeros in place of a header.
+// The header is written first, so any other contents show that a header existed and was lost.
 func onlyZeros(f vfs.File) error {
 	buf := make([]byte, 64<<10)
 	for off := int64(0); ; {

@@ -16,8 +16,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// An encrypted file is a header and as many bytes as its contents have. Numbers are
-// big-endian.
+// An encrypted file consists of a header, followed by ciphertext of the same length as the plaintext. Numbers are big-endian.
+// The columns are offset, length and meaning:
 //
 //	 0  8  magic
 //	 8  1  version
@@ -25,7 +25,7 @@ import (
 //	10  2  zero
 //	12  4  id of the data key
 //	16 32  salt, random
-//	48 16  first half of the HMAC-SHA-256 of all before
+//	48 16  first half of the HMAC-SHA-256 of the preceding bytes
 const (
 	magic       = "\x89DCENC\r\n"
 	headerBytes = 64
@@ -33,25 +33,24 @@ const (
 	macAt       = 48
 
 	headerVersion = 1
-	// cipherCTR is AES-256 in counter mode: byte p of the contents uses the counter of the
-	// file plus p/16.
+	// cipherCTR is AES-256 in counter mode. Byte p of the contents uses the file's first counter block plus p/16.
 	cipherCTR = 1
 	// cipherSegments is AES-256-GCM in segments; see segments.go.
 	cipherSegments = 2
 
 	derivation = "dcache file v1"
-	// KeyBytes is the length of data keys and of those that wrap them.
+	// KeyBytes is the length of a data key, and of the master key in a key file.
 	KeyBytes = 32
 )
 
-// fileKey is what the header of a file and a data key give.
+// fileKey is the cipher of one file, derived from a data key and the salt in the file's header.
 type fileKey struct {
 	id     uint32 // of the data key
 	block  cipher.Block
 	hi, lo uint64 // the first counter block
 }
 
-// derive makes the keys of a file from a data key and the header, whose MAC it returns.
+// derive derives the key of a file from a data key and the file's header. It also returns the MAC that the header must have.
 func derive(dataKey, header []byte) (k fileKey, mac []byte, err error) {
 	okm, err := hkdf.Key(sha256.New, dataKey, header[saltAt:macAt], derivation, 32+aes.BlockSize+32)
 	if err != nil {
@@ -78,8 +77,8 @@ func newHeader(kind byte, id uint32, dataKey []byte) (header [headerBytes]byte, 
 	return header, k, err
 }
 
-// readHeader returns the keys of the file that begins with a header. The error wraps
-// ErrCorrupt if it does not verify, ErrInvalid if a newer version has written it.
+// readHeader verifies a header and returns the key of its file. kind is the expected cipher. The error wraps ErrCorrupt if the
+// header does not verify, and ErrInvalid if a newer version wrote it.
 func readHeader(kind byte, header []byte, dataKeys map[uint32][]byte) (k fileKey, err error) {
 	id := binary.BigEndian.Uint32(header[12:])
 	if key, known := dataKeys[id]; known {
@@ -92,7 +91,7 @@ func readHeader(kind byte, header []byte, dataKeys map[uint32][]byte) (k fileKey
 		}
 		return k, nil
 	}
-	// Only the id may be damaged, which another key proves.
+	// The key ID is unknown. If the header verifies with the ID of a known key, only the ID is corrupt.
 	for right, key := range dataKeys {
 		mended := bytes.Clone(header)
 		binary.BigEndian.PutUint32(mended[12:], right)
@@ -107,7 +106,7 @@ func errDamaged() error {
 	return fmt.Errorf("%w: the header of an encrypted file is corrupt", base.ErrCorrupt)
 }
 
-// stream returns the keystream of the contents from off on.
+// stream returns the keystream of the contents, starting at the offset off.
 func (k fileKey) stream(off int64) cipher.Stream {
 	lo, carry := bits.Add64(k.lo, uint64(off)/aes.BlockSize, 0)
 	var iv [aes.BlockSize]byte

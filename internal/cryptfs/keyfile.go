@@ -20,8 +20,8 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// wrappedByFile is the first byte of a key that a key file has wrapped; the rest is nonce,
-// ciphertext and tag of AES-256-GCM.
+// wrappedByFile is the first byte of a data key that was wrapped with a key file. The nonce, ciphertext and tag of AES-256-GCM
+// follow it.
 const wrappedByFile = 1
 
 // keyFile is a Provider whose master keys are files.
@@ -30,9 +30,8 @@ type keyFile struct {
 	old     []string
 }
 
-// KeyFile returns a Provider that wraps with the key in the file current, and unwraps with
-// that or with those in old, which may be missing once nothing needs them. With "" for
-// current nothing new is encrypted.
+// KeyFile returns a Provider that wraps with the key in the file current, and unwraps with that key or with those in the files
+// old. An old file may be missing once no data key needs it. If current is "", new files are not encrypted.
 func KeyFile(current string, old ...string) Provider {
 	return keyFile{current, append([]string(nil), old...)}
 }
@@ -74,7 +73,7 @@ func (k keyFile) Unwrap(_ context.Context, wrapped []byte) ([]byte, error) {
 		}
 	}
 	if i := slices.IndexFunc(faults, func(err error) bool { return errors.Is(err, base.ErrUnavailable) }); i >= 0 {
-		return nil, faults[i] // that file may have the key, whatever is wrong with the others
+		return nil, faults[i] // a file that is temporarily unreadable may hold the right key, so this error takes precedence
 	}
 	if len(faults) > 0 {
 		return nil, errors.Join(faults...)
@@ -82,7 +81,7 @@ func (k keyFile) Unwrap(_ context.Context, wrapped []byte) ([]byte, error) {
 	return nil, fmt.Errorf("%w: wrong key: none of the key files %q can unwrap it", base.ErrInvalid, append([]string{k.current}, k.old...))
 }
 
-// within reports whether the current key is in a directory, or below it.
+// within reports whether the current key file is in dir or one of its subdirectories.
 func (k keyFile) within(dir string) bool {
 	var places [2]string
 	for i, path := range []string{dir, k.current} {
@@ -91,7 +90,7 @@ func (k keyFile) within(dir string) bool {
 			abs, err = filepath.EvalSymlinks(abs)
 		}
 		if err != nil {
-			return false // reading it says why
+			return false // reading the key file will report the error
 		}
 		places[i] = abs
 	}
@@ -99,16 +98,17 @@ func (k keyFile) within(dir string) bool {
 	return err == nil && filepath.IsLocal(rel)
 }
 
-// writableHere is the only exposure that depends on who opens the file.
+// writableHere is the only result of exposure that depends on which user opens the file.
 const writableHere = "it is readable by its group and writable by this process"
 
-// ofThisUser marks an error that another user may not get. It matches fs.ErrPermission.
+// ofThisUser marks an error that may not occur when another user opens the key file. It matches fs.ErrPermission.
 type ofThisUser struct{ error }
 
 func (e ofThisUser) Unwrap() []error { return []error{e.error, fs.ErrPermission} }
 
-// exposure returns who besides the owner of a key file may read or change it; "" if nobody may. A group may read a file
-// of root that this process cannot change: so Kubernetes mounts secrets, for a group that only the service is in.
+// exposure returns why the permissions of a key file are too open, or "" if they are safe. ofRoot is whether root owns the
+// file. Only the owner may have access, with one exception: the group may read a file that root owns and this process cannot write.
+// That is how Kubernetes mounts secrets, with a group that contains only the service.
 func exposure(mode fs.FileMode, ofRoot bool, writable func() bool) string {
 	switch {
 	case mode&0o077 == 0:
@@ -125,7 +125,7 @@ func exposure(mode fs.FileMode, ofRoot bool, writable func() bool) string {
 	return ""
 }
 
-// readKeyFile returns the cipher of a key file; text says that the key is not random.
+// readKeyFile returns the cipher of a key file. text is true if the key consists of printable characters, and so is not random.
 func readKeyFile(path string) (seal cipher.AEAD, text bool, err error) {
 	invalid := func(why string, args ...any) (cipher.AEAD, bool, error) {
 		return nil, false, fmt.Errorf("%w: key file %s: "+why, append([]any{base.ErrInvalid, path}, args...)...)
@@ -169,7 +169,7 @@ func readKeyFile(path string) (seal cipher.AEAD, text bool, err error) {
 	return seal, text, err
 }
 
-// NewKeyFile makes a key file, which must not exist.
+// NewKeyFile creates a key file with a random key. It fails if the file exists.
 func NewKeyFile(path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {

@@ -4,5 +4,5 @@ package cryptfs
 
 import "io/fs"
 
-// exposed is not known here: modes say nothing about who may read a file.
+// exposed accepts every key file on this platform, where file modes do not show who can read a file.
 func exposed(string, fs.FileInfo) string { return "" }

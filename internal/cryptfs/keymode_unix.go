@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// exposed returns who besides the owner of a key file may read or change it; "" if nobody may.
+// exposed returns why the permissions of a key file are too open, or "" if they are safe.
 func exposed(path string, info fs.FileInfo) string {
 	stat, known := info.Sys().(*syscall.Stat_t)
-	return exposure(info.Mode().Perm(), known && stat.Uid == 0, func() bool { return syscall.Access(path, 2) == nil }) // 2: for writing
+	return exposure(info.Mode().Perm(), known && stat.Uid == 0, func() bool { return syscall.Access(path, 2) == nil }) // 2 is W_OK
 }

@@ -20,28 +20,25 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// KeysFile is the name of the file, in the data directory, with the wrapped data keys. It has a second copy, as all data
-// are lost without the keys. The copy is written first, so whichever of the two is sound has the key of every file.
+// KeysFile is the name of the file in the data directory that holds the wrapped data keys. It has a second copy, because all data
+// is lost without the keys. The copy is written first, so either of the two, if intact, has the key of every file.
 const KeysFile = "KEYS"
 
 const (
 	keysFormat = 1
-	// maxKeys bounds how many data keys a directory has. Each rotation adds one, and the next start drops
-	// those that no file needs any more.
+	// maxKeys limits the number of data keys of a directory. Each rotation adds one, and the next start drops the unused ones.
 	maxKeys = 1000
-	// maxKeysBytes bounds what is read of the file: keys wrapped by an HSM take some KB.
+	// maxKeysBytes limits how much of KEYS is read. A key wrapped by a hardware security module takes a few KB.
 	maxKeysBytes = 8 << 20
-	// maxWrappedBytes bounds what a Provider may make of a key.
+	// maxWrappedBytes limits the size of a wrapped key that a Provider returns.
 	maxWrappedBytes = 4 << 10
 )
 
-// Provider has the master key of a directory. It wraps and unwraps data keys, and never
-// hands out its own. It is called while a cache is opened, when keys are rotated, for
-// backups, and by Watch. An error of Unwrap that wraps no error of the cache counts as a provider that
-// does not answer.
+// Provider holds the master key of a directory. It wraps (encrypts) and unwraps data keys, and never reveals the master key. It
+// is called while a cache is opened, when keys are rotated, for backups, and by Watch. An error from a provider counts as a
+// temporary outage, unless it wraps ErrInvalid.
 //
-// A provider whose Wrap returns nothing wants no encryption: what is written from the next
-// rotation on is in the clear.
+// A provider turns encryption off by returning an empty result from Wrap. From the next rotation on, files are written unencrypted.
 type Provider interface {
 	Wrap(ctx context.Context, key []byte) (wrapped []byte, err error)
 	Unwrap(ctx context.Context, wrapped []byte) (key []byte, err error)
@@ -52,10 +49,10 @@ const (
 	providerTimeout = 30 * time.Second
 )
 
-// keysRecord is the file KEYS.
+// keysRecord is the contents of the file KEYS.
 type keysRecord struct {
 	Format  int         `json:"format"`
-	Current uint32      `json:"current"` // 0: what is new is not encrypted
+	Current uint32      `json:"current"` // the ID of the key for new files; 0 if they are not encrypted
 	Plain   bool        `json:"plain"`   // files without a header are accepted
 	Keys    []keyRecord `json:"keys"`
 }
@@ -70,7 +67,7 @@ type keyRecord struct {
 func (r keysRecord) encode() []byte {
 	body, err := json.Marshal(r)
 	if err != nil {
-		panic(err) // numbers, times of this century and bytes
+		panic(err) // unreachable: the record has only numbers, bytes and recent times
 	}
 	return wire.AppendChecksum(body)
 }
@@ -105,7 +102,7 @@ func decodeKeys(buf []byte) (r keysRecord, err error) {
 	return r, nil
 }
 
-// keyState is what files need to know. It is not changed; another takes its place.
+// keyState holds the unwrapped keys, and the settings of keysRecord. It is immutable, and is replaced as a whole.
 type keyState struct {
 	current uint32
 	plain   bool
@@ -114,18 +111,18 @@ type keyState struct {
 
 // Keys are the data keys of one directory, unwrapped.
 type Keys struct {
-	// File has the contents of KEYS, for the patrol of the directory.
+	// File caches the contents of KEYS, so that the scrubber (diskio.Patrol) can repair the file.
 	File diskio.Kept
 
-	fsys   vfs.FS // without encryption
+	fsys   vfs.FS // the underlying file system, without encryption
 	dir    string
 	state  atomic.Pointer[keyState]
 	record atomic.Pointer[keysRecord]
 
-	rotating sync.Mutex // held by the one rotation there may be, which alone changes the keys of a directory in use
-	stale    bool       // one of the two files is damaged or missing
+	rotating sync.Mutex // held by Rotate, which is the only code that changes the keys while the directory is in use
+	stale    bool       // KEYS or its copy is corrupt or missing, and must be rewritten
 
-	open    sync.Map // has the paths of tables that are being written; see place
+	open    sync.Map // the set of tables that are being written, keyed by the result of place
 	readers readers
 
 	pinsOpenFiles bool // see diskio.PinsOpenFiles
@@ -135,9 +132,8 @@ func newKeys(fsys vfs.FS, dir string) *Keys {
 	return &Keys{fsys: fsys, dir: dir, pinsOpenFiles: diskio.PinsOpenFiles(fsys)}
 }
 
-// Load returns the keys of a directory, which must be locked, or nil if it has none. The
-// error wraps ErrCorrupt if they are damaged, ErrInvalid if p is nil or cannot unwrap them,
-// ErrUnavailable if it does not answer.
+// Load returns the keys of a directory, which must be locked, or nil if it has none. The error wraps ErrCorrupt if the keys are
+// corrupt, ErrInvalid if p is nil or cannot unwrap them, and ErrUnavailable if p does not respond.
 func Load(fsys vfs.FS, dir string, p Provider) (*Keys, error) {
 	record, file, err := readKeys(fsys, dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -147,7 +143,7 @@ func Load(fsys vfs.FS, dir string, p Provider) (*Keys, error) {
 		return nil, err
 	}
 	k := newKeys(fsys, dir)
-	k.stale = file.Fault != nil || file.Copy == nil // a sound copy with other keys stays: KEYS may be that of another directory
+	k.stale = file.Fault != nil || file.Copy == nil // keep an intact copy that differs: KEYS may come from another directory
 	k.record.Store(&record)
 	state, err := unwrapAll(record, p)
 	if err != nil {
@@ -160,7 +156,7 @@ func Load(fsys vfs.FS, dir string, p Provider) (*Keys, error) {
 	return k, nil
 }
 
-// readKeys returns what KEYS has, or its copy if KEYS is damaged or missing.
+// readKeys decodes KEYS, or its copy if KEYS is corrupt or missing.
 func readKeys(fsys vfs.FS, dir string) (record keysRecord, file diskio.Twice, err error) {
 	file, err = diskio.ReadTwice(fsys, fsys.PathJoin(dir, KeysFile), maxKeysBytes, func(buf []byte) error {
 		_, err := decodeKeys(buf)
@@ -188,8 +184,8 @@ func unwrapAll(record keysRecord, p Provider) (*keyState, error) {
 	return state, nil
 }
 
-// Create makes the first key of a directory that has none. plain says that there are files
-// that are not encrypted. It returns nil if p wants no encryption.
+// Create creates the first key of a directory that has none. plain is whether the directory contains unencrypted files. Create
+// returns nil if p turns encryption off.
 func Create(fsys vfs.FS, dir string, p Provider, plain bool) (*Keys, error) {
 	k := newKeys(fsys, dir)
 	k.record.Store(&keysRecord{Format: keysFormat, Plain: plain})
@@ -200,8 +196,8 @@ func Create(fsys vfs.FS, dir string, p Provider, plain bool) (*Keys, error) {
 	return k, nil
 }
 
-// NewKeyFor is NewKey for a directory, with a test that p can unwrap the key. The error wraps ErrInvalid if the master key is a file
-// in the directory: a copy of that would have both.
+// NewKeyFor is like NewKey, for a key that will encrypt dir. It also verifies that p can unwrap the key. The error wraps
+// ErrInvalid if the master key is a file inside dir, because a copy of the directory would then contain both the data and its key.
 func NewKeyFor(ctx context.Context, p Provider, dir string) (key, wrapped []byte, err error) {
 	asked := p
 	if b, ok := p.(bound); ok {
@@ -217,7 +213,8 @@ func NewKeyFor(ctx context.Context, p Provider, dir string) (key, wrapped []byte
 	return key, wrapped, err
 }
 
-// add makes a new key the current one, and has p wrap the others too.
+// add creates a new data key, makes it the current one, and rewraps the other keys with p. If p turns encryption off, add leaves
+// the directory without a current key instead.
 func (k *Keys) add(ctx context.Context, p Provider) error {
 	key, wrapped, err := NewKeyFor(ctx, p, k.dir)
 	if err != nil {
@@ -253,8 +250,8 @@ func (k *Keys) add(ctx context.Context, p Provider) error {
 	return k.swap(next, &keyState{current: id, plain: next.Plain, keys: keys})
 }
 
-// CheckWrapped returns why a provider could not give back a key that it has just wrapped. The wrapped form
-// is the only copy of the key.
+// CheckWrapped returns an error unless p can unwrap a key that it has just wrapped. The wrapped form will be the only stored
+// copy of the key.
 func CheckWrapped(ctx context.Context, p Provider, key, wrapped []byte) error {
 	if len(wrapped) == 0 {
 		return fmt.Errorf("%w: the key provider wrapped one key but returned nothing for another; nothing was changed", base.ErrInvalid)
@@ -269,22 +266,21 @@ func CheckWrapped(ctx context.Context, p Provider, key, wrapped []byte) error {
 	return nil
 }
 
-// swap puts another record and state in the place of the present ones.
+// swap writes record to KEYS, and then installs record and state in memory.
 func (k *Keys) swap(record keysRecord, state *keyState) error {
 	if err := k.File.Replace(k.fsys, k.fsys.PathJoin(k.dir, KeysFile), record.encode()); err != nil {
 		return diskio.Typed("write "+KeysFile, err)
 	}
 	k.stale = false
-	k.state.Store(state) // first, so that it has all keys of the record
+	k.state.Store(state) // before the record, so that the state always has all keys of the record
 	k.record.Store(&record)
 	return nil
 }
 
-// FS returns a file system that encrypts with these keys whatever is in the directory, and
-// in those below.
+// FS returns a file system that encrypts the files of the directory and its subdirectories with these keys.
 func (k *Keys) FS() vfs.FS { return &fileSystem{FS: k.fsys, keys: k} }
 
-// newHeader returns the header of a new file and its keys. New files must be encrypted.
+// newHeader returns the header and key of a new file. s must have a current key.
 func (s *keyState) newHeader() ([headerBytes]byte, fileKey, error) {
 	return newHeader(cipherCTR, s.current, s.keys[s.current])
 }
@@ -292,8 +288,7 @@ func (s *keyState) newHeader() ([headerBytes]byte, fileKey, error) {
 // disabled reports whether new files are not to be encrypted.
 func (k *Keys) disabled() bool { return k.state.Load().current == 0 }
 
-// NewKey returns a new data key, and as p has wrapped it; nothing if p is nil or wants no
-// encryption.
+// NewKey returns a new data key, both in plaintext and as wrapped by p. wrapped is nil if p is nil or turns encryption off.
 func NewKey(ctx context.Context, p Provider) (key, wrapped []byte, err error) {
 	if p == nil {
 		return nil, nil, nil
@@ -304,13 +299,13 @@ func NewKey(ctx context.Context, p Provider) (key, wrapped []byte, err error) {
 	return key, wrapped, err
 }
 
-// Encrypts reports whether p wants encryption. A provider that fails is taken to want it.
+// Encrypts reports whether p has encryption turned on. It assumes so if p fails.
 func Encrypts(ctx context.Context, p Provider) bool {
 	_, wrapped, err := NewKey(ctx, p)
 	return wrapped != nil || err != nil
 }
 
-// Wrap has a provider wrap a data key. It returns nil if that wants no encryption.
+// Wrap asks p to wrap a data key. It returns nil if p turns encryption off.
 func Wrap(ctx context.Context, p Provider, key []byte) ([]byte, error) {
 	wrapped, err := call(ctx, p, Provider.Wrap, bytes.Clone(key))
 	if err == nil && len(wrapped) == 0 {
@@ -323,7 +318,7 @@ func Wrap(ctx context.Context, p Provider, key []byte) ([]byte, error) {
 	return bytes.Clone(wrapped), providerError("wrap", err)
 }
 
-// Unwrap has a provider unwrap a data key.
+// Unwrap asks p to unwrap a data key.
 func Unwrap(ctx context.Context, p Provider, wrapped []byte) ([]byte, error) {
 	key, err := call(ctx, p, Provider.Unwrap, bytes.Clone(wrapped))
 	if err == nil && len(key) != KeyBytes {
@@ -332,8 +327,7 @@ func Unwrap(ctx context.Context, p Provider, wrapped []byte) ([]byte, error) {
 	return bytes.Clone(key), providerError("unwrap", err)
 }
 
-// providerError types what a provider returned: what it does not type itself is a
-// provider that did not answer.
+// providerError classifies an error from a provider. Unless it wraps ErrInvalid, the provider counts as unavailable.
 func providerError(what string, err error) error {
 	if err == nil || errors.Is(err, base.ErrInvalid) {
 		return err
@@ -344,22 +338,22 @@ func providerError(what string, err error) error {
 	return noAnswer{err}
 }
 
-// noAnswer marks the error of a provider that did not answer.
+// noAnswer marks the error of a provider that is unavailable.
 type noAnswer struct{ error }
 
 func (e noAnswer) Unwrap() error { return e.error }
 
-// IsNoAnswer reports whether err comes from a provider that did not answer, and so says nothing about the files.
+// IsNoAnswer reports whether err comes from a provider that is unavailable. Such an error says nothing about the files.
 func IsNoAnswer(err error) bool { return errors.As(err, new(noAnswer)) }
 
-// bound is a Provider whose calls end with a context of its own.
+// bound is a Provider whose calls use ctx instead of the caller's context.
 type bound struct {
 	Provider
 	ctx context.Context
 }
 
-// Bind returns p with calls that end when ctx does, for when opening has a bound. It returns
-// nil if p is nil.
+// Bind returns a Provider whose calls of p are canceled with ctx. It applies a deadline to the functions that open a directory,
+// which take no context. It returns nil if p is nil.
 func Bind(ctx context.Context, p Provider) Provider {
 	if p == nil {
 		return nil
@@ -367,11 +361,12 @@ func Bind(ctx context.Context, p Provider) Provider {
 	return bound{p, ctx}
 }
 
-// call calls a method of p on a goroutine of its own, since the caller may hold the lock of a directory, or keep a store from
-// closing. A method that does not return gives an error: at once after a panic or runtime.Goexit, else outside.Grace after the
-// end of ctx. The end of providerTimeout is no reason to give up, or each probe of Watch would leave a goroutine behind.
+// call calls a method of p on a separate goroutine, so that a hanging provider cannot keep a directory locked or a store from
+// closing. If the method does not return, call returns an error: at once after a panic or runtime.Goexit, and otherwise
+// outside.Grace after ctx is canceled. providerTimeout cancels only the method's context, and call keeps waiting. Otherwise each
+// probe of Watch would leak a goroutine.
 //
-// If p is bound, its context takes the place of ctx: that is while a directory is opened, which has no other.
+// If p was returned by Bind, its context replaces ctx.
 func call(ctx context.Context, p Provider, method func(Provider, context.Context, []byte) ([]byte, error), in []byte) ([]byte, error) {
 	if b, ok := p.(bound); ok {
 		ctx = b.ctx

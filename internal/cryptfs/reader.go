@@ -9,21 +9,21 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// tableReader is a table that is open for reading. When a rotation has put another copy in its place, with
-// the same contents, it goes on with that, so that the disk gets the space of the old one back.
+// tableReader is a table that is open for reading. When a key rotation replaces the table with a re-encrypted copy, the reader
+// switches to that copy, so that the disk space of the old file is freed.
 type tableReader struct {
 	keys *Keys
-	path string // see place
+	path string // resolved by Keys.place
 	open func() (vfs.File, error)
-	pos  int64 // of Read
+	pos  int64 // the offset of the next Read
 
 	// mu is held for reading while f is used, and for writing while it is replaced.
 	mu     sync.RWMutex
 	f      vfs.File // nil if the reader is closed, or paused
-	paused bool     // the next use opens the file again
+	paused bool     // f was closed by readers.pause, and the next use reopens it
 }
 
-// readers are the tables that are open for reading, by their path.
+// readers tracks the open tableReaders by path.
 type readers struct {
 	sync.Mutex
 	byPath map[string]map[*tableReader]struct{}
@@ -63,7 +63,7 @@ func (r *readers) of(path string) (all []*tableReader) {
 	return all
 }
 
-// pause runs fn while no reader has a table open. Reads of the table wait meanwhile.
+// pause closes the table at path in all its readers, and calls fn. Reads of the table wait until fn returns.
 func (r *readers) pause(path string, fn func() error) error {
 	r.opening.Lock()
 	defer r.opening.Unlock()
@@ -71,14 +71,14 @@ func (r *readers) pause(path string, fn func() error) error {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if t.f != nil {
-			_ = t.f.Close() // it was only read
+			_ = t.f.Close() // the file was only read, so an error loses nothing
 			t.f, t.paused = nil, true
 		}
 	}
 	return fn()
 }
 
-// openTable opens a table for reading. It is known before it is open, so that a rotation does not miss it.
+// openTable opens a table for reading. It registers the reader before opening the file, so that a rotation cannot miss it.
 func (c *fileSystem) openTable(name string, opts []vfs.OpenOption) (_ vfs.File, err error) {
 	t := &tableReader{keys: c.keys, path: c.keys.place(name), open: func() (vfs.File, error) { return c.openFile(name, opts) }}
 	c.keys.readers.opening.RLock()
@@ -93,12 +93,12 @@ func (c *fileSystem) openTable(name string, opts []vfs.OpenOption) (_ vfs.File, 
 	return t, nil
 }
 
-// renew goes on with the file that has the path now.
+// renew reopens the reader's path, which may lead to a new copy of the table.
 func (t *tableReader) renew() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.f == nil && !t.paused {
-		return nil // it could not be opened, or is closed
+		return nil // the reader failed to open, or is closed
 	}
 	f, err := t.open()
 	if err != nil {
@@ -182,7 +182,7 @@ func (t *tableReader) Close() error {
 	return f.Close()
 }
 
-// Fd implements vfs.File. The descriptor could be closed at any time.
+// Fd implements vfs.File. It exposes no descriptor, because a rotation may close the file at any time.
 func (t *tableReader) Fd() uintptr { return vfs.InvalidFd }
 
 // Write implements vfs.File.

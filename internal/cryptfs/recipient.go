@@ -12,26 +12,27 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Recipient is a node to which others can seal data keys, so that its master key opens them. Nothing in it is secret.
+// Recipient is a node's key pair, with which other nodes can seal (encrypt) a data key so that the master key of that node opens
+// it. The private key is wrapped, so nothing in a Recipient is secret.
 type Recipient struct {
-	Public  []byte `json:"public"`  // key of a pair
-	Wrapped []byte `json:"wrapped"` // the private key, as the Provider of the node has wrapped it
+	Public  []byte `json:"public"`  // the public key
+	Wrapped []byte `json:"wrapped"` // the private key, wrapped by the node's Provider
 }
 
-// SealedKey is a data key that the master key of a Recipient opens.
+// SealedKey is a data key that was sealed for a Recipient, together with all that the node's master key needs to open it.
 type SealedKey struct {
-	Node    string `json:"node"`    // whose master key that is
-	Wrapped []byte `json:"wrapped"` // that of the Recipient
+	Node    string `json:"node"`    // the node whose master key opens the data key
+	Wrapped []byte `json:"wrapped"` // a copy of Recipient.Wrapped
 	Sealed  []byte `json:"sealed"`  // the data key, sealed with HPKE (RFC 9180)
 }
 
-// keySealing is the context in which keys are sealed, so that they open nowhere else.
+// keySealing is the HPKE info string. It keeps a sealed key from being opened in any other context.
 const keySealing = "dcache sealed key v1"
 
-// pairs returns the kind of the key pairs of Recipients. Their private keys have KeyBytes, like what a Provider wraps.
+// pairs returns the algorithm of the key pairs of Recipients. Its private keys are KeyBytes long, so a Provider can wrap them.
 func pairs() hpke.KEM { return hpke.DHKEM(ecdh.P256()) }
 
-// NewRecipient makes a key pair, whose private key p wraps. The result is nil if p wants no encryption.
+// NewRecipient generates a key pair and wraps its private key with p. It returns nil if p turns encryption off.
 func NewRecipient(ctx context.Context, p Provider) (*Recipient, error) {
 	pair, err := pairs().GenerateKey()
 	if err != nil {
@@ -61,7 +62,7 @@ func (r *Recipient) Seal(node string, key []byte) (SealedKey, error) {
 	return SealedKey{Node: node, Wrapped: r.Wrapped, Sealed: sealed}, err
 }
 
-// Open returns the data key. unwrap is that of a Provider; its error is returned if it has another master key.
+// Open returns the data key. unwrap calls a Provider. If that provider has a different master key, Open returns its error.
 func (s *SealedKey) Open(unwrap func(wrapped []byte) (key []byte, err error)) ([]byte, error) {
 	if len(s.Wrapped) == 0 {
 		return nil, fmt.Errorf("%w: there is no key for node %q", base.ErrCorrupt, s.Node)

@@ -19,24 +19,21 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// A rotation makes a new data key, which all files take that are written from then on, and
-// copies the tables under the running engine: they never change once they are written, and
-// readers that have one open go on with the copy. All other files are few, and may be open
-// for writing, so they take the new key when the directory is opened next. Then the keys are
-// dropped that no file needs any more.
+// A key rotation creates a new data key, which encrypts all files written from then on. It also re-encrypts the tables while the
+// engine is running. That is safe because tables are immutable, and their open readers switch to the new copy. The few other files
+// may be open for writing, so they are re-encrypted when the directory is next opened. Unused keys are dropped at that point.
 
-// rewriteSuffix marks the copy of a file that is to take its place.
+// rewriteSuffix is appended to the name of a re-encrypted copy until the copy replaces the original.
 const rewriteSuffix = ".rekeyed"
 
 const (
-	// rotationBytesPerSecond leaves most of a disk to callers while keys are rotated under them.
+	// rotationBytesPerSecond limits the rate of a rotation, to leave most of the disk's bandwidth for requests.
 	rotationBytesPerSecond = 80 << 20
-	// rotationSyncBytes is after how much each copy is written out, so that the sync of a log does
-	// not wait for a whole table.
+	// rotationSyncBytes is how much of a copy is written between two syncs, so that a log sync never waits for a whole table.
 	rotationSyncBytes = 1 << 20
 )
 
-// paced writes at rotationBytesPerSecond at most.
+// paced is a writer that is limited to rotationBytesPerSecond.
 type paced struct {
 	io.Writer
 	limiter *diskio.Limiter
@@ -48,21 +45,21 @@ func (p paced) Write(b []byte) (int, error) {
 	return p.Writer.Write(b)
 }
 
-// isTable reports whether a file is never changed once it is written.
+// isTable reports whether path names a data file of the engine. Such files are immutable once written.
 func isTable(path string) bool {
 	return strings.HasSuffix(path, ".sst") || strings.HasSuffix(path, ".blob")
 }
 
-// found is a file of the directory and what its header says.
+// found describes a file in the data directory, and the key that its header names.
 type found struct {
 	path  string
-	id    uint32 // of the data key; 0: not encrypted
+	id    uint32 // the ID of the data key; 0 if the file is not encrypted
 	blank bool
 	bytes int64
 }
 
-// files calls fn for each file that may be encrypted. Those in the data directory itself are
-// not: they are in plain text, or belong to other programs, and so may other directories.
+// files calls fn for each file that may be encrypted. It walks only the node's own subdirectories. Files at the top level of
+// the data directory are unencrypted or belong to other programs, and other subdirectories may belong to other programs too.
 func (k *Keys) files(fn func(found) error) error {
 	names, err := k.fsys.List(k.dir)
 	for _, name := range names {
@@ -94,13 +91,14 @@ func (k *Keys) walk(dir string, fn func(found) error) error {
 				err = fn(f)
 			}
 		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the engine removes files meanwhile
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the engine may remove files during the walk
 			return err
 		}
 	}
 	return nil
 }
 
+// look reads the header of a file to find out which data key encrypts it.
 func (k *Keys) look(path string) (found, error) {
 	f, err := k.fsys.Open(path)
 	if err != nil {
@@ -150,10 +148,11 @@ func (k *Keys) Info() ([]KeyInfo, error) {
 	return all, diskio.Typed("list data keys", err)
 }
 
-// Rotate makes a new data key, has p wrap all of them, and rewrites the tables that have
-// another one. It calls before for each file that it is about to rewrite, with its size, and first with that of the
-// largest one, before anything is changed; it ends with its error. progress may be nil. After an error all files can be read, and Rotate can be called
-// again.
+// Rotate creates a new data key, wraps all data keys with p, and re-encrypts the tables that use an older key.
+//
+// before lets the caller check for disk space. Rotate calls it first with the size of the largest table, before anything is
+// changed, and then with the size of each table that it is about to rewrite. An error from before stops the rotation. progress may
+// be nil. After an error, all files remain readable, and Rotate can be called again.
 func (k *Keys) Rotate(ctx context.Context, p Provider, before func(bytes int64) error, progress func(base.Progress)) error {
 	if !k.rotating.TryLock() {
 		return fmt.Errorf("%w: a key rotation is already in progress", base.ErrInUse)
@@ -178,7 +177,7 @@ func (k *Keys) Rotate(ctx context.Context, p Provider, before func(bytes int64) 
 		if err != nil || len(open) == 0 {
 			return diskio.Typed("rotate the keys", err)
 		}
-		for slices.ContainsFunc(open, k.isOpen) { // they were begun with the old key, and are closed soon
+		for slices.ContainsFunc(open, k.isOpen) { // these tables were created with an old key; wait until they are complete
 			select {
 			case <-time.After(openTablesInterval):
 			case <-ctx.Done():
@@ -188,11 +187,11 @@ func (k *Keys) Rotate(ctx context.Context, p Provider, before func(bytes int64) 
 	}
 }
 
-// openTablesInterval is between two looks at tables that are being written with an old key.
+// openTablesInterval is how often Rotate polls the tables that are still being written with an old key.
 const openTablesInterval = 100 * time.Millisecond
 
-// rewriteTables rewrites the tables that have another key than the current one. It returns the paths of those that
-// are being written, and have to wait.
+// rewriteTables re-encrypts the tables that do not use the current key. It skips those that are still being written, and
+// returns their paths.
 func (k *Keys) rewriteTables(ctx context.Context, report *base.Progress, before func(int64) error, progress func(base.Progress)) (open []string, err error) {
 	var old []found
 	current := k.state.Load().current
@@ -236,8 +235,8 @@ func (k *Keys) isOpen(path string) bool {
 	return open
 }
 
-// rewrite encrypts a file with the current key. One that is being written is left out: it
-// is closed with the key that it has. slowly is for a directory that is in use.
+// rewrite re-encrypts a file with the current key. It skips a table that is being written, which keeps its key. slowly limits
+// the rate, for a directory that is in use.
 func (k *Keys) rewrite(path string, slowly bool) error {
 	if k.isOpen(path) {
 		return nil
@@ -245,7 +244,7 @@ func (k *Keys) rewrite(path string, slowly bool) error {
 	crypt := k.FS()
 	from, err := crypt.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it is not needed any more
+		return nil // the engine has removed the file
 	}
 	if err != nil {
 		return err
@@ -255,7 +254,7 @@ func (k *Keys) rewrite(path string, slowly bool) error {
 	if err == nil {
 		out := io.Writer(struct{ io.Writer }{to})
 		if slowly {
-			syncing := vfs.NewSyncingFile(to, vfs.SyncingFileOptions{BytesPerSync: rotationSyncBytes}) // its Close would leave the file open after an error
+			syncing := vfs.NewSyncingFile(to, vfs.SyncingFileOptions{BytesPerSync: rotationSyncBytes}) // not closed: its Close would leave the file open after an error
 			out = paced{Writer: syncing, limiter: diskio.NewLimiter(rotationBytesPerSecond)}
 		}
 		_, err = io.CopyBuffer(out, struct{ io.Reader }{from}, make([]byte, 256<<10))
@@ -276,14 +275,14 @@ func (k *Keys) rewrite(path string, slowly bool) error {
 	}
 	err = diskio.SyncDir(k.fsys, k.fsys.PathDir(path))
 	for _, reader := range k.readers.of(k.place(path)) {
-		if failed := reader.renew(); !errors.Is(failed, fs.ErrNotExist) { // else the engine has removed it, and closes it soon
+		if failed := reader.renew(); !errors.Is(failed, fs.ErrNotExist) { // if the engine has removed the table, it will soon close the reader
 			err = errors.Join(err, failed)
 		}
 	}
 	return err
 }
 
-// replace puts a copy in the place of a file, unless the engine has removed that.
+// replace renames copied to path, unless the engine has removed the file at path.
 func (k *Keys) replace(path, copied string) error {
 	rename := func() error {
 		if _, err := k.fsys.Stat(path); err != nil {
@@ -297,9 +296,9 @@ func (k *Keys) replace(path, copied string) error {
 	return rename()
 }
 
-// FinishRotation finishes a rotation in a directory that is not in use yet: all files but tables take
-// the current key, as far as the disk has room for their copies, and keys that no file has are dropped. If encryption was turned off,
-// new files are encrypted from now on, unless p declines.
+// FinishRotation completes a rotation before the directory is used. It re-encrypts all files other than tables with the current
+// key, as far as the disk has room for their copies, and drops the keys that no file uses. If encryption was off, it is turned on
+// for new files, unless p is nil or turns it off too.
 func (k *Keys) FinishRotation(p Provider) error {
 	if k.disabled() && p != nil {
 		if err := k.add(context.Background(), p); err != nil {
@@ -311,12 +310,12 @@ func (k *Keys) FinishRotation(p Provider) error {
 	}
 	state := k.state.Load()
 	if state.current == 0 && len(state.keys) == 0 || state.current != 0 && len(state.keys) == 1 && !state.plain {
-		return nil // there is nothing else
+		return nil // all files are in the same state, so no rotation is pending
 	}
 	used := map[uint32]bool{state.current: true}
 	err := k.files(func(f found) error {
 		switch {
-		case strings.HasSuffix(f.path, rewriteSuffix): // of a rotation that was cut off
+		case strings.HasSuffix(f.path, rewriteSuffix): // left by an interrupted rotation
 			return k.fsys.Remove(f.path)
 		case f.id == state.current, f.blank:
 			return nil
@@ -326,9 +325,9 @@ func (k *Keys) FinishRotation(p Provider) error {
 		}
 		err := k.rewrite(f.path, false)
 		switch {
-		case errors.Is(err, base.ErrCorrupt): // the reader of the file may have a copy, or do without the file
+		case errors.Is(err, base.ErrCorrupt): // the file's owner may have a second copy, or may not need the file
 			used[f.id] = used[f.id] || f.id != 0
-		case diskio.IsNoSpace(err): // a node has to start on a full disk, and needs its ballast for that
+		case diskio.IsNoSpace(err): // a node must be able to start on a full disk, and needs its ballast for that
 			used[f.id] = f.id != 0 || state.plain
 		default:
 			return err
@@ -350,7 +349,7 @@ func (k *Keys) FinishRotation(p Provider) error {
 	return k.swap(next, &keyState{current: state.current, plain: next.Plain, keys: keys})
 }
 
-// mend writes KEYS and its copy anew if one of them is not as it should be.
+// mend rewrites KEYS and its copy if either was found corrupt or missing.
 func (k *Keys) mend() error {
 	if !k.stale {
 		return nil
@@ -358,8 +357,8 @@ func (k *Keys) mend() error {
 	return k.swap(*k.record.Load(), k.state.Load())
 }
 
-// place returns the path of a file without symbolic links: a store may use another name of its directory than
-// that by which its files are found here.
+// place returns the path of a file with symbolic links resolved. It gives each table one name, although a store may reach its
+// directory by a different path than the rotation does.
 func (k *Keys) place(path string) string {
 	if dir, err := diskio.Resolve(k.fsys, k.fsys.PathDir(path)); err == nil {
 		return k.fsys.PathJoin(dir, k.fsys.PathBase(path))

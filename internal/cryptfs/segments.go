@@ -11,9 +11,9 @@ import (
 	"github.com/distributedcache/cache/internal/base/poison"
 )
 
-// Files that are written once, from beginning to end, are encrypted in segments: after the
-// header, each has a random nonce, up to 64 KiB of contents, and a tag over these, the number
-// of the segment and whether it is the last. So no byte can be changed, moved or cut off.
+// Streams that are written once and sequentially, such as backup files, are sealed: encrypted and authenticated in segments. The
+// segments follow the header. Each has a random nonce, up to 64 KiB of contents, and an authentication tag. The tag also covers the
+// segment's number and whether it is the last. So any modification, reordering or truncation is detected.
 const (
 	segmentBytes  = 64 << 10
 	segmentExtras = 12 + 16 // nonce and tag
@@ -25,7 +25,7 @@ func SealedBytes(contents int64) int64 {
 	return headerBytes + contents + segments*segmentExtras
 }
 
-// sealer is the cipher of one stream, and where it is.
+// sealer is the cipher of one stream, and the number of its next segment.
 type sealer struct {
 	aead cipher.AEAD
 	next uint64
@@ -36,7 +36,7 @@ func newSealer(k fileKey) (*sealer, error) {
 	return &sealer{aead: aead}, err
 }
 
-// about returns what is authenticated with the next segment.
+// about returns the additional authenticated data of the next segment, and advances the segment number.
 func (s *sealer) about(last bool) []byte {
 	about := binary.BigEndian.AppendUint64(nil, s.next)
 	s.next++
@@ -54,7 +54,7 @@ type SealWriter struct {
 	out    []byte
 }
 
-// NewSealWriter begins a stream that is encrypted with a key of KeyBytes.
+// NewSealWriter writes the header of an encrypted stream to w, and returns a writer for its contents. key is KeyBytes long.
 func NewSealWriter(w io.Writer, key []byte) (*SealWriter, error) {
 	header, k, err := newHeader(cipherSegments, 0, key)
 	if err != nil {
@@ -71,7 +71,7 @@ func NewSealWriter(w io.Writer, key []byte) (*SealWriter, error) {
 func (s *SealWriter) Write(p []byte) (int, error) {
 	done := 0
 	for done < len(p) {
-		if len(s.buf) == segmentBytes { // there is more, so it is not the last
+		if len(s.buf) == segmentBytes { // more data follows, so this segment is not the last
 			if err := s.flush(false); err != nil {
 				return done, err
 			}
@@ -97,14 +97,13 @@ func (s *SealWriter) Close() error { return s.flush(true) }
 type sealReader struct {
 	r      io.Reader
 	sealer *sealer
-	in     []byte // the next segment, and one byte more to know whether it is the last
+	in     []byte // the next segment, plus one byte that shows whether another follows
 	have   int
 	out    []byte
 	err    error
 }
 
-// NewSealReader returns the contents of a stream. Its errors wrap ErrCorrupt if anything in
-// the stream is not as it was written.
+// NewSealReader returns a reader that decrypts a stream. Its errors wrap ErrCorrupt if the stream was modified or truncated.
 func NewSealReader(r io.Reader, key []byte) (io.Reader, error) {
 	header := make([]byte, headerBytes)
 	if _, err := io.ReadFull(r, header); err != nil {
@@ -118,6 +117,7 @@ func NewSealReader(r io.Reader, key []byte) (io.Reader, error) {
 	return &sealReader{r: r, sealer: s, in: make([]byte, segmentBytes+segmentExtras+1)}, err
 }
 
+// cutOff converts an unexpected end of the input into ErrCorrupt.
 func cutOff(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: an encrypted stream is truncated", base.ErrCorrupt)

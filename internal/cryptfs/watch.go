@@ -11,12 +11,13 @@ import (
 	"github.com/distributedcache/cache/internal/base/outside"
 )
 
-// probeInterval is between two calls with which Watch tries a provider, which may bill and log each; reprobeInterval follows a failure.
+// probeInterval is how often Watch probes a provider, which may bill and log each call. reprobeInterval applies after a failure.
 const probeInterval, reprobeInterval = 5 * time.Minute, time.Minute
 
-// Watch finds out, until ctx ends, whether p could open the directory again. A running node has the data keys in memory, so it would not
-// miss its master key, and it alone can wrap them with another. report gets nil, each failure that follows another, and an error for a
-// probe that hangs.
+// Watch periodically checks that p can still unwrap the data keys, until ctx is canceled. A running node has these keys in
+// memory, so it would not otherwise notice the loss of its master key. And only the running node can still rewrap them with a new one.
+//
+// report is called with nil after a successful probe, and with an error from the second consecutive failure on, or if a probe hangs.
 func (k *Keys) Watch(ctx context.Context, p Provider, report func(error)) {
 	for pause := probeInterval; backoff.Sleep(ctx, pause); {
 		switch err := k.awaitProbe(ctx, p, report); {
@@ -33,8 +34,8 @@ func (k *Keys) Watch(ctx context.Context, p Provider, report func(error)) {
 	}
 }
 
-// awaitProbe returns the result of a probe, and reports a probe that takes as long as a failure and the pause after it. A provider may
-// ignore its context, as a key file on a share does.
+// awaitProbe runs a probe and returns its result. It calls report if the probe takes as long as a timeout plus the delay before a
+// second probe. A provider may ignore its context, as a key file on a network share does.
 func (k *Keys) awaitProbe(ctx context.Context, p Provider, report func(error)) error {
 	const patience = providerTimeout + reprobeInterval
 	result := outside.Start(func() error { return k.probe(ctx, p) })
@@ -47,7 +48,7 @@ func (k *Keys) awaitProbe(ctx context.Context, p Provider, report func(error)) e
 	}
 }
 
-// probe has p unwrap one data key: a rotation has wrapped all of them together.
+// probe asks p to unwrap one data key. One is enough, because a rotation wraps all keys with the same master key.
 func (k *Keys) probe(ctx context.Context, p Provider) error {
 	keys := k.record.Load().Keys
 	if len(keys) == 0 {
