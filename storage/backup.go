@@ -15,50 +15,49 @@ import (
 	"github.com/distributedcache/cache/storage/internal/stream"
 )
 
-// The stages that Progress names.
+// These are the values of Progress.Stage for backups and restores.
 const (
 	stageBackup  = "backup"
 	stageRestore = "restore"
 )
 
-// Source is what a backup is made of: a Snapshot, or a cut through the shards of a
-// cluster.
+// Source provides the data of a backup. It is a Snapshot, or a consistent snapshot of all shards of a cluster.
 type Source interface {
-	// Export writes the stream of a shard, or NodeShard: see Snapshot.Export. Entries, StreamBytes and
-	// Digest of the result count.
+	// Export writes the stream of a shard, or of NodeShard, like Snapshot.Export. Backup uses only the fields Entries,
+	// StreamBytes and Digest of the result.
 	Export(ctx context.Context, shard base.ShardID, w io.Writer) (StreamInfo, error)
 }
 
-// Backup writes everything of the source, all shards and the node's own
-// entries, into dir, which must be missing or empty. id is of the node that
-// makes it. Writes to the store go on meanwhile and are not part of it. The backup is complete and durable if
-// the error is nil; after an error nothing of it is left. One that was
-// interrupted, by a crash say, has no manifest and is refused by VerifyBackup
-// and RestoreBackup. progress may be nil; it is called after each shard, and at the end with the size on disk.
+// Backup writes all shards of the source, and the node's own entries, into dir, which must be missing or empty. id is the
+// identity of the node that creates the backup. Writes to the store continue meanwhile, and are not part of the backup. progress,
+// if not nil, is called after each shard, and finally with the size on disk.
 //
-// It is encrypted with a key of its own, as keys say.
+// If Backup returns nil, the backup is complete and durable. After an error, its files are removed. A backup that was interrupted
+// by a crash has no manifest, so VerifyBackup and RestoreBackup reject it.
 //
-// The error wraps ErrInvalid if dir cannot be used, ErrNoSpace if its disk is
-// full, ErrUnavailable if its disk fails. The store is unharmed in any case.
+// An encrypted backup has its own key, which is wrapped with the master keys in keys.
+//
+// The error wraps ErrInvalid if dir cannot be used, ErrNoSpace if its disk is full, and ErrUnavailable if its disk fails. None of
+// these affects the store.
 func Backup(
 	ctx context.Context, keys BackupKeys, from Source, id Identity, dir string, progress func(base.Progress),
 ) error {
 	return backup(ctx, keys, from, id, dir, progress, nil)
 }
 
-// BackupKeys say whose master keys open a backup.
+// BackupKeys specifies which master keys can open a backup.
 type BackupKeys struct {
-	// Own wraps the key of the backup. If it is nil, or wants no encryption, the backup is in the clear.
+	// Own wraps the key of the backup. If it is nil or turns encryption off, the backup is not encrypted.
 	Own cryptfs.Provider
-	// Others are nodes whose master keys are to open it too, by their ids.
+	// Others are the other nodes whose master keys can also open the backup, by node ID.
 	Others map[string]*cryptfs.Recipient
 }
 
-// maxOthersBytes bounds what the manifest has for other nodes: more than a hundred of them, with the longest keys that
-// may be.
+// maxOthersBytes limits the total size of the keys for other nodes in a manifest. It allows more than a hundred nodes, even
+// with wrapped keys of the maximum size.
 const maxOthersBytes = 512 << 10
 
-// wrap returns the forms of the key of a backup. Wrapped is nil if it is not to be encrypted.
+// wrap encrypts the key of a backup for each master key in k. The result's Wrapped is nil if the backup is not to be encrypted.
 func (k *BackupKeys) wrap(ctx context.Context, key []byte) (forms archive.Keys, err error) {
 	if k.Own == nil {
 		return forms, nil
@@ -80,8 +79,8 @@ func (k *BackupKeys) wrap(ctx context.Context, key []byte) (forms archive.Keys, 
 	return forms, nil
 }
 
-// RekeyBackup gives the encrypted backup in dir other master keys, in the place of all that have opened it. with is one
-// that opens it. The error wraps ErrInvalid if it does not, or if there is no encrypted backup.
+// RekeyBackup replaces all master keys of the encrypted backup in dir with keys. with must be one of its current master keys.
+// The error wraps ErrInvalid if with cannot open the backup, or if dir has no encrypted backup.
 func RekeyBackup(ctx context.Context, dir string, with cryptfs.Provider, keys BackupKeys) error {
 	return archive.Rekey(dir, unwrapWith(ctx, with), func(key []byte) (archive.Keys, error) {
 		forms, err := keys.wrap(ctx, key)
@@ -95,7 +94,7 @@ func RekeyBackup(ctx context.Context, dir string, with cryptfs.Provider, keys Ba
 	})
 }
 
-// backup is Backup with a way to create files; tests pass one that fails.
+// backup is Backup with a custom function for creating files, which lets tests inject failures.
 func backup(
 	ctx context.Context, keys BackupKeys, from Source, id Identity, dir string, progress func(base.Progress), create archive.CreateFunc,
 ) error {
@@ -137,7 +136,7 @@ func fillBackup(ctx context.Context, from Source, id Identity, b *archive.Builde
 		Shards:     id.Shards,
 		Splittable: id.Splittable,
 	})
-	if err == nil { // the manifest and encryption add to the streams
+	if err == nil { // account for the manifest and the overhead of encryption
 		report.add(0, max(b.Bytes()-report.p.DoneBytes, 0))
 	}
 	return err
@@ -165,7 +164,7 @@ func backupShard(ctx context.Context, from Source, b *archive.Builder, shard bas
 	return int64(info.StreamBytes), f.Close(int64(info.Entries), info.Digest[:])
 }
 
-// report adds up and hands out progress.
+// report accumulates progress and passes it to a callback, which may be nil.
 type report struct {
 	p  base.Progress
 	fn func(base.Progress)
@@ -185,12 +184,12 @@ func (r *report) add(done, doneBytes int64) {
 	}
 }
 
-// VerifyBackup reads the whole backup in dir and checks everything that can
-// be checked without restoring it: the manifest, that each file is there and
-// no other but hidden ones, sizes, checksums, and that each file is a sound stream of its
-// shard whose every entry decodes. The error wraps ErrCorrupt and names each
-// bad file and what is wrong with it, or ErrInvalid if dir holds no backup, one
-// of a newer format, or one that is encrypted while keys is nil.
+// VerifyBackup reads the whole backup in dir, and checks everything that can be checked without restoring it: the manifest, the
+// presence, size and checksum of each file, the absence of other files except hidden ones, and that each file is an intact stream of
+// its shard in which every entry decodes.
+//
+// The error wraps ErrCorrupt and lists each bad file with its fault. It wraps ErrInvalid if dir holds no backup, if the backup has a
+// newer format, or if it is encrypted and keys is nil.
 func VerifyBackup(ctx context.Context, keys cryptfs.Provider, dir string) error {
 	a, err := openBackup(ctx, dir, keys)
 	if err != nil {
@@ -203,13 +202,13 @@ func VerifyBackup(ctx context.Context, keys cryptfs.Provider, dir string) error 
 	})
 }
 
-// OpenBackup returns an error unless keys open the backup in dir. It reads the manifest only.
+// OpenBackup checks that keys can open the backup in dir. It reads only the manifest.
 func OpenBackup(ctx context.Context, keys cryptfs.Provider, dir string) error {
 	_, err := BackupCluster(ctx, keys, dir)
 	return err
 }
 
-// BackupCluster is OpenBackup, and returns the ID of the cluster that made the backup. It is empty for a standalone node.
+// BackupCluster is like OpenBackup, and returns the ID of the cluster that created the backup, or "" for a standalone node.
 func BackupCluster(ctx context.Context, keys cryptfs.Provider, dir string) (string, error) {
 	a, err := openBackup(ctx, dir, keys)
 	if err != nil {
@@ -233,7 +232,7 @@ func openBackup(ctx context.Context, dir string, keys cryptfs.Provider) (*archiv
 	return a, nil
 }
 
-// unwrapWith returns how the key of a backup is unwrapped; nil if there is no master key.
+// unwrapWith returns a function that unwraps the key of a backup with keys, or nil if keys is nil.
 func unwrapWith(ctx context.Context, keys cryptfs.Provider) archive.Unwrap {
 	if keys == nil {
 		return nil
@@ -265,7 +264,7 @@ func VerifyStream(ctx context.Context, r io.Reader, shard base.ShardID, shards i
 	return sr.Info(), nil
 }
 
-// checkContents compares what a stream held with what the manifest says.
+// checkContents compares the entry count and digest of a stream with those in the manifest.
 func checkContents(f archive.File, info StreamInfo) error {
 	if int64(info.Entries) != f.Entries || hex.EncodeToString(info.Digest[:]) != f.Digest {
 		return fmt.Errorf("%w: %d entries with digest %x, the manifest says %d with %s",

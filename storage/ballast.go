@@ -2,11 +2,11 @@ package storage
 
 import "github.com/distributedcache/cache/internal/diskio"
 
-// ballastShare bounds a ballast that grows, as a part of the disk.
+// ballastShare limits the growth of the ballast to 1/ballastShare of the disk.
 const ballastShare = 16
 
-// newBallast returns the ballast of a directory. It has room for one memtable, which a store that
-// opens may have to write out.
+// newBallast returns the ballast (reserved disk space) of a directory. Its initial size is at most one memtable, which Open may
+// have to flush.
 func newBallast(cfg Config) *diskio.Ballast {
 	bytes := int64(0)
 	if usage, err := cfg.FS.GetDiskUsage(cfg.Dir); err == nil {
@@ -15,8 +15,9 @@ func newBallast(cfg Config) *diskio.Ballast {
 	return diskio.NewBallast(cfg.FS, cfg.Dir, bytes)
 }
 
-// fillBallast takes the space that the ballast lacks, and leaves the reserve free. After a crash the logs may have all memtables
-// that waited for their flush, and a start writes these out before it removes any log. A store with few data needs no room for that.
+// fillBallast allocates the missing parts of the ballast, without using the disk reserve. It also grows the ballast to the size
+// of all memtables: after a crash, the logs may hold every memtable that was waiting to be flushed, and Open flushes them before it
+// removes any log. A store with little data does not need that much.
 func (s *Store) fillBallast(disk diskUsage) {
 	if m := s.metrics.Last(); s.cfg.Durability != Volatile && m.DiskSpaceUsage() > uint64(s.cfg.MemTableBytes/2) {
 		s.ballast.Grow(min((memTablesBeforeStall+1)*s.cfg.MemTableBytes, disk.size/ballastShare))

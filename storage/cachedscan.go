@@ -13,23 +13,24 @@ import (
 	"github.com/distributedcache/cache/storage/internal/scancache"
 )
 
-// This file connects MergedScan with the scan cache. A failed fill only costs speed, so its errors are dropped.
+// This file connects MergedScan with the scan cache. A fill is a read from the engine that adds pages to the cache. A failed fill
+// only costs performance, so its errors are ignored.
 
 const (
-	// fillTimeout bounds what a fill adds to its scan, for example among many deleted keys.
+	// fillTimeout limits the delay that a fill adds to the scan that runs it, for example in a range with many deleted keys.
 	fillTimeout = 50 * time.Millisecond
-	// fillBytesPerShard bounds what a fill reads ahead.
+	// fillBytesPerShard limits how much a fill reads from each shard.
 	fillBytesPerShard = 32 << 10
 )
 
-// addCached adds the next items from the scan cache to the page. It reports whether the page is finished, and then whether there may be
-// more. Otherwise the cache lacks the rest, and the scan does not ask it again.
+// addCached adds the next items from the scan cache to the page. finished is true if the page is complete, and more is then
+// whether further items may follow. Otherwise the remaining items are not cached, and the scan stops using the cache.
 func (ms *MergedScan) addCached(sc *Scanner) (finished, more bool, err error) {
 	p, cache := sc.page, ms.sn.s.scans
 	if !p.SetBounds(ms.req) {
 		return true, false, nil
 	}
-	var last []byte // the physical key of the last item, in a page or among its stale keys
+	var last []byte // the engine key of the last item added
 	var invalid error
 	add := func(key []byte, record Record) bool {
 		if record.Expired(ms.req.Now) {
@@ -90,7 +91,8 @@ func (ms *MergedScan) refresh(view scancache.View) {
 	}
 }
 
-// noteMiss follows the first merge of a scan that the cache could not serve, and fills the cache if that is due.
+// noteMiss reports a miss to the scan cache, and runs a fill if the cache allows one. It is called after each merge, but acts only
+// after the first one that follows a miss.
 func (ms *MergedScan) noteMiss(ctx context.Context, p *records.Page) {
 	s, lower := ms.sn.s, ms.m.missed
 	defer func() { ms.m.missed = poison.Reset(lower) }()
@@ -114,13 +116,13 @@ func (ms *MergedScan) noteMiss(ctx context.Context, p *records.Page) {
 	}
 }
 
-// readInto gives a fill the first records of its span, and reports whether those are all.
+// readInto adds the first records of the fill's key range to the fill, and reports whether it has read the whole range.
 func (sn *Snapshot) readInto(ctx context.Context, fill *scancache.Fill, shards []base.ShardID, lower []byte) (complete bool, err error) {
 	ms, sc := sn.ScanShards(shards, PageRequest{MaxItems: scancache.FillItems, MaxBytes: fillBytesPerShard}), sn.Scan()
 	defer ms.Close()
 	defer func() { err = cmp.Or(err, sc.Close()) }()
 	p, m := sc.builder(), ms.m
-	p.Lower = append(append(poison.Reset(p.Lower), 0, 0), lower...) // each run sets its own shard
+	p.Lower = append(append(poison.Reset(p.Lower), 0, 0), lower...) // two bytes for the shard, which readRun sets
 	p.Upper = append(append(poison.Reset(p.Upper), 0, 0), fill.Upper()...)
 	if err := ms.read(ctx, sc); err != nil {
 		return false, err

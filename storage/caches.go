@@ -15,22 +15,22 @@ import (
 const (
 	// getsPerScan is how many hits of the read cache save as much time as one of the scan cache.
 	getsPerScan = 50
-	// minCacheShare is the part of the budget that each cache can always get.
+	// minCacheShare is the fraction of the budget that each cache can always get.
 	minCacheShare = 1.0 / 8
-	// savingsHalfLife is how fast the division follows a change of the load.
+	// savingsHalfLife is the half-life of past hits, which determines how fast the shares follow a change in the workload.
 	savingsHalfLife = 10 * time.Second
 )
 
-// cacheBudget divides Config.ReadCacheBytes between the read cache and the scan cache. Either may use what the other leaves. If both want
-// more, they get shares in proportion to the time that their hits have saved lately. Only the maintenance goroutine uses it.
+// cacheBudget divides Config.ReadCacheBytes between the read cache and the scan cache. Either may use what the other leaves. If
+// both need more, they get shares in proportion to the time that their recent hits have saved. Only the maintenance goroutine uses it.
 type cacheBudget struct {
 	at                  time.Time
-	getHits, scanHits   int64   // as of at
-	byGets, byScans     float64 // the savings, in hits of the read cache
+	getHits, scanHits   int64   // the hit counters at the last call of divide
+	byGets, byScans     float64 // the time that each cache has recently saved, in units of one read cache hit
 	readCacheIsNarrowed bool
 }
 
-// divide returns the limits of both caches.
+// divide returns the size limits of the read cache and of the scan cache, in bytes.
 func (b *cacheBudget) divide(now time.Time, total int64, stats *base.StorageStats) (forGets, forScans int64) {
 	kept := math.Exp2(-float64(now.Sub(b.at)) / float64(savingsHalfLife))
 	b.byGets = kept*b.byGets + float64(stats.ReadCacheHits-b.getHits)
@@ -41,7 +41,7 @@ func (b *cacheBudget) divide(now time.Time, total int64, stats *base.StorageStat
 	return total - min(ofScans, stats.ScanCacheBytes), max(ofScans, total-stats.ReadCacheBytes)
 }
 
-// balanceCaches applies the budget. It costs nothing while the scan cache is empty.
+// balanceCaches applies the budget to both caches. It costs nothing while the scan cache is empty.
 func (s *Store) balanceCaches() {
 	if !s.scans.InUse() && !s.budget.readCacheIsNarrowed {
 		return
@@ -56,7 +56,7 @@ func (s *Store) balanceCaches() {
 	s.scans.Trim(now, forScans)
 }
 
-// beginWrite tells the gaps and the scan cache about a write that is not visible yet. gaps.endWrite must follow.
+// beginWrite announces a write to the gap index and the scan cache, before the write becomes visible. gaps.endWrite must follow.
 func (s *Store) beginWrite(w *gapWrite) {
 	s.gaps.beginWrite(w)
 	if s.scans.InUse() {
@@ -74,7 +74,7 @@ func (s *Store) runningChanges(yield func(scancache.Change) bool) {
 	}
 }
 
-// eachChange calls fn with what a write does to records.
+// eachChange calls fn for each record or range of records that the write changes. The zero Change stands for all records.
 func (w *gapWrite) eachChange(fn func(scancache.Change)) {
 	if w.repr == nil {
 		fn(scancache.Change{})

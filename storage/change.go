@@ -13,15 +13,15 @@ import (
 	"github.com/distributedcache/cache/storage/internal/records"
 )
 
-// Change is an entry of the history of a shard: what a command has done to a key, or to a range of keys.
+// Change is an entry in the watch history of a shard. It describes what a command did to a key, or to a range of keys.
 type Change struct {
 	Kind    base.EventKind // EventPut to EventDeleteRange, or ChangePutKey
 	Version base.Version   // of the command
 	Key     base.Key
-	End     base.Key // of an EventDeleteRange: the first key that is left
-	Record  Record   // of an EventPut
-	// Previous is the record that the key had, which does not exist for a new key. It is nil unless it was recorded, which needs
-	// cluster format 9.
+	End     base.Key // for EventDeleteRange: the exclusive end of the range
+	Record  Record   // for EventPut: the new record
+	// Previous is the key's record before the change, or the zero Record for a new key. It is nil unless it was recorded, which
+	// needs cluster format 9.
 	Previous *Record
 }
 
@@ -38,10 +38,10 @@ const ChangePutKey base.EventKind = 0x80
 // IsPut reports whether the change is a put, with or without its record.
 func (c *Change) IsPut() bool { return c.Kind == base.EventPut || c.Kind == ChangePutKey }
 
-// Position returns where the change stands in the history.
+// Position returns the position of the change in the history.
 func (c *Change) Position() base.Position { return base.Position{Version: c.Version, Key: c.Key} }
 
-// Bytes returns about how much memory the change takes.
+// Bytes returns the approximate memory size of the change.
 func (c *Change) Bytes() int {
 	bytes := c.Key.Bytes() + c.End.Bytes() + len(c.Record.Value) + changeOverhead
 	if c.Previous != nil {
@@ -50,9 +50,10 @@ func (c *Change) Bytes() int {
 	return bytes
 }
 
+// changeOverhead is the approximate memory size of a Change without its keys and values.
 const changeOverhead = 100
 
-// PutChange writes an entry of the history. In a later batch it must have a later position.
+// PutChange writes a history entry. Its position must be greater than those of the entries in all earlier batches.
 func (b *Batch) PutChange(shard base.ShardID, c *Change) {
 	n := 1
 	switch c.Kind {
@@ -87,7 +88,7 @@ func (b *Batch) PutChange(shard base.ShardID, c *Change) {
 	_ = op.Finish() // nothing can fail: the batch is not indexed
 }
 
-// TrimChanges removes the history of a shard up to a version. Changes of the same batch must be later ones.
+// TrimChanges removes the history of a shard up to and including the version to. Changes in the same batch must be newer.
 func (b *Batch) TrimChanges(shard base.ShardID, to base.Version) {
 	_ = b.b.DeleteRange(keyenc.AppendChangeBound(nil, shard, 0), keyenc.AppendChangeBound(nil, shard, to+1), nil)
 	b.tombstones++
@@ -96,20 +97,20 @@ func (b *Batch) TrimChanges(shard base.ShardID, to base.Version) {
 // ChangeRequest says which part of a history to read.
 type ChangeRequest struct {
 	Shard base.ShardID
-	After base.Position // start right behind
-	To    base.Version  // the last version
+	After base.Position // the exclusive start
+	To    base.Version  // the last version to include
 	Range base.Range
 	// KeysOnly leaves values out.
 	KeysOnly bool
 	// Previous sets Change.Previous where it was recorded.
 	Previous bool
-	// PutKeys returns nothing but the keys and versions of puts, as EventPut. That includes the entries of kind ChangePutKey.
+	// PutKeys returns only the keys and versions of puts, as EventPut. That includes the entries of kind ChangePutKey.
 	PutKeys  bool
 	MaxItems int // 0 = no limit
-	MaxBytes int // end with the change that reaches it; 0 = no limit
-	// MaxSkipped ends the page with the version in which so many changes outside of Range were passed over; 0 = no limit.
+	MaxBytes int // the page ends with the change that reaches this size; 0 = no limit
+	// MaxSkipped ends the page once this many unwanted changes were skipped, at the end of the current version; 0 = no limit.
 	MaxSkipped int
-	// Primaries narrows Range, unless it is nil. The changes of other primaries are passed over without being decoded.
+	// Primaries, if not nil, restricts Range to these primaries. Changes of other primaries are skipped without being decoded.
 	Primaries *PrimarySet
 }
 
@@ -129,7 +130,7 @@ func (s *PrimarySet) Add(primary string) {
 // Len returns the number of primaries.
 func (s *PrimarySet) Len() int { return len(s.encoded) }
 
-// excludes reports whether an encoded key has another primary. It is false for a nil set, and for a malformed key.
+// excludes reports whether the primary of an encoded key is outside the set. It is false for a nil set or a malformed key.
 func (s *PrimarySet) excludes(bound []byte) bool {
 	if s == nil {
 		return false
@@ -138,8 +139,8 @@ func (s *PrimarySet) excludes(bound []byte) bool {
 	return n > 0 && !s.encoded[string(bound[:n])]
 }
 
-// Changes appends the changes in a part of a history to list, in their order. reached is how far it has looked: To,
-// unless a limit has ended it before.
+// Changes appends the requested changes to list, in order. reached is the position up to which the history was read. That is
+// req.To, unless a limit ended the page earlier.
 func (s *Store) Changes(list []Change, req ChangeRequest) (_ []Change, reached base.Position, err error) {
 	reached = base.Position{Version: req.To}
 	lower := keyenc.AppendChangeBound(nil, req.Shard, req.After.Version+1)
@@ -235,7 +236,7 @@ func (c *Change) decode(value []byte, keyOnly, withPrevious bool) (err error) {
 	return nil
 }
 
-// cutPrevious returns what follows the previous record of an entry, and decodes that record if it is wanted.
+// cutPrevious removes the previous record from the front of value and returns the rest. It sets c.Previous if wanted is true.
 func (c *Change) cutPrevious(value []byte, keyOnly, wanted bool) (rest []byte, err error) {
 	truncated := len(value) < previousLengthBytes || int(binary.BigEndian.Uint32(value)) > len(value)-previousLengthBytes
 	if truncated {
@@ -251,7 +252,7 @@ func (c *Change) cutPrevious(value []byte, keyOnly, wanted bool) (rest []byte, e
 	return value[end:], err
 }
 
-// decodeOwnRecord returns a record that does not refer to buf.
+// decodeOwnRecord decodes a record and copies its value, so that the result does not alias buf.
 func decodeOwnRecord(buf []byte, keyOnly bool) (Record, error) {
 	record, err := records.Decode(buf)
 	if err != nil || keyOnly {
@@ -262,7 +263,7 @@ func decodeOwnRecord(buf []byte, keyOnly bool) (Record, error) {
 	return record, err
 }
 
-// Touches reports whether a key of a range has changed.
+// Touches reports whether the change affects a key in r.
 func (c *Change) Touches(r base.Range) bool {
 	if c.Kind == base.EventDeleteRange {
 		return r.Overlaps(base.Range{Start: c.Key, End: c.End})
@@ -293,7 +294,7 @@ func (s *Store) outermostChange(shard base.ShardID, to base.Version, seek func(*
 	return version, err
 }
 
-// HistoryBytes returns about how much of the disk the changes of a shard behind a version take.
+// HistoryBytes returns the approximate disk space of the shard's changes that are newer than the version after.
 func (s *Store) HistoryBytes(shard base.ShardID, after base.Version) int64 {
 	if s.enter() != nil {
 		return 0

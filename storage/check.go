@@ -18,24 +18,20 @@ import (
 // otherwise list every entry.
 const maxProblems = 100
 
-// A check reads everything once and writes nothing: larger caches would be of
-// no use.
+// A check reads everything once and writes nothing, so larger caches would not help.
 const (
 	checkCacheBytes    = 8 << 20
 	checkMemTableBytes = 4 << 20
 )
 
-// Check examines the data directory of.Dir, which no store may have open, and
-// changes nothing in it. It reads everything: the identity, the log, every
-// block of every data file with its checksum, the order of the engine's
-// levels, and each entry: that it belongs to a shard of the directory, that
-// it decodes, and that a record that expires is in the expiry index.
+// Check verifies a closed data directory without changing it. It reads the identity, the log, and every block of every data
+// file with its checksum, and checks the order of the engine's levels. For each entry, it checks that the entry belongs to a shard
+// of the directory and decodes, and that an expiring record is in the expiry index.
 //
-// What is wrong with the directory is listed in the report; the error says
-// that it could not be checked: it wraps ErrInvalid if Dir holds no data
-// directory or one of a newer format, ErrInUse if a store has it open.
+// The report lists the problems of the directory. An error means that the check could not run. It wraps ErrInvalid if Dir is not a
+// data directory or has a newer format, and ErrInUse if a store has it open.
 //
-// Of the config only Dir, its file system FS, and the Keys of an encrypted one count.
+// Check uses only the fields Dir, FS and Keys of the config.
 func Check(ctx context.Context, of Config) (base.CheckReport, error) {
 	if of.Dir == "" {
 		return base.CheckReport{}, fmt.Errorf("%w: a check requires a data directory", base.ErrInvalid)
@@ -57,11 +53,11 @@ func Check(ctx context.Context, of Config) (base.CheckReport, error) {
 type checker struct {
 	cfg      Config
 	report   base.CheckReport
-	problems int   // found, listed or not
-	lack     error // of descriptors or memory, which says nothing about the directory
+	problems int   // the number of problems found, including those over maxProblems
+	lack     error // set if the process ran out of file descriptors or memory, which makes the report meaningless
 }
 
-// problem notes what is wrong. It is not an error of the check.
+// problem adds a problem of the directory to the report. The check continues.
 func (c *checker) problem(format string, args ...any) {
 	for _, arg := range args {
 		if err, ok := arg.(error); ok && diskio.IsExhausted(err) {
@@ -99,7 +95,7 @@ func (c *checker) run(ctx context.Context) (err error) {
 	if err := c.checkTables(ctx, o.s); err != nil {
 		return err
 	}
-	if c.problems == 0 { // else it would find the same damage again
+	if c.problems == 0 { // otherwise checkLevels would report the same corruption again
 		if err := o.s.checkLevels(); err != nil {
 			c.problem("levels of the engine: %v", err)
 		}
@@ -140,8 +136,7 @@ func (c *checker) checkTables(ctx context.Context, s *Store) error {
 	return nil
 }
 
-// shardRange is the range of a shard, or a gap between shards, where nothing
-// may be.
+// shardRange is the range of engine keys of a shard or, if gap is set, a range between shards, which must be empty.
 type shardRange struct {
 	lower, upper []byte
 	gap          bool
@@ -149,7 +144,7 @@ type shardRange struct {
 
 func shardRanges(shards int) []shardRange {
 	var ranges, gaps []shardRange
-	var end []byte // of the shard before
+	var end []byte // the end of the previous shard
 	for i := range shards + 2 {
 		shard := base.ShardID(i)
 		if i >= shards {
@@ -162,7 +157,7 @@ func shardRanges(shards int) []shardRange {
 	return append(append(ranges, gaps...), shardRange{lower: end, gap: true})
 }
 
-// entryChecker looks at every entry of one range.
+// entryChecker checks every entry in one range.
 type entryChecker struct {
 	*checker
 	s   *Store
@@ -170,8 +165,7 @@ type entryChecker struct {
 	key []byte // scratch
 }
 
-// run looks at all entries. One iterator for each range keeps damage in one
-// shard from hiding that in the next.
+// run checks all entries. Each range has its own iterator, so that corruption in one shard does not hide problems in the next.
 func (e *entryChecker) run(ctx context.Context) error {
 	err := e.s.scan(e.s.db, e.r.lower, e.r.upper, func(key, value []byte) error {
 		e.entry(key, value)
@@ -218,8 +212,7 @@ func (e *entryChecker) entry(key, value []byte) {
 	}
 }
 
-// checkExpiry looks a record that expires up in the expiry index, without
-// which nothing would ever remove it.
+// checkExpiry verifies that an expiring record is in the expiry index. Otherwise nothing would ever remove the record.
 func (e *entryChecker) checkExpiry(phys, value []byte) {
 	head, _, err := records.DecodeHead(value)
 	if err != nil || head.ExpiresAt == 0 {

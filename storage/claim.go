@@ -7,9 +7,8 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// Directory is a data directory that is locked and not open yet. It is for a node
-// that has to find out what it belongs to before its store can be opened, and that
-// keeps small files of its own beside the data.
+// Directory is a data directory that is locked, but whose store is not open yet. It lets a node read and write its small files,
+// for example to find out which cluster it belongs to, before it opens the store.
 type Directory struct {
 	Files
 	cfg     Config
@@ -26,7 +25,7 @@ func Claim(cfg Config) (*Directory, error) {
 	cfg = cfg.withDefaults()
 	dir, err := diskio.Locate(cfg.FS, cfg.Dir)
 	if err == nil {
-		err = checkPath(cfg.FS, dir) // before the lock leaves a file there
+		err = checkPath(cfg.FS, dir) // check first, because locking creates a file in the directory
 	}
 	if err != nil {
 		return nil, err
@@ -52,13 +51,13 @@ func Claim(cfg Config) (*Directory, error) {
 	return d, nil
 }
 
-// Path returns where the directory is.
+// Path returns the absolute path of the directory.
 func (d *Directory) Path() string { return d.cfg.Dir }
 
-// FS returns what the directory is on.
+// FS returns the file system of the directory.
 func (d *Directory) FS() FS { return d.cfg.FS }
 
-// Identity returns what the directory is, and whether it is anything yet.
+// Identity returns the identity of the directory. found is false for a new directory.
 func (d *Directory) Identity() (id Identity, found bool, err error) {
 	id, err = readIdentity(d.cfg.FS, d.cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -70,8 +69,8 @@ func (d *Directory) Identity() (id Identity, found bool, err error) {
 	return id, true, nil
 }
 
-// Open opens the store in the directory, which then has the lock. The directory is
-// released if that fails. Dir and FS of the config do not count.
+// Open opens the store in the directory, and passes the lock to the store. If it fails, it releases the directory. The fields Dir
+// and FS of cfg are ignored.
 func (d *Directory) Open(cfg Config) (*Store, error) {
 	err := cfg.validate()
 	if err == nil {
@@ -86,5 +85,5 @@ func (d *Directory) Open(cfg Config) (*Store, error) {
 	return nil, err
 }
 
-// Release gives the lock back.
+// Release unlocks the directory.
 func (d *Directory) Release() { _ = d.lock.Close() }

@@ -10,8 +10,8 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// Compact rewrites all data files, so that deleted and overwritten data gives
-// its space back. progress, if not nil, is called after each shard.
+// Compact rewrites all data files, to free the space of deleted and overwritten data. progress, if not nil, is called after each
+// shard.
 func (s *Store) Compact(ctx context.Context, progress func(base.Progress)) error {
 	total := int64(s.id.Shards + 1)
 	for i := range total {
@@ -58,8 +58,9 @@ func (s *Store) compactSpan(ctx context.Context, span pebble.KeyRange) (err erro
 	return s.fence.Err()
 }
 
-// whileCompactionsFit returns a context that ends with ErrNoSpace as its cause once a compaction finds no space, or while the
-// next one has to wait on a full disk. The engine runs its own compactions first, so a further one would never begin.
+// whileCompactionsFit returns a context that is canceled with ErrNoSpace as soon as any compaction runs out of space, or at once
+// if compactions are paused on a full disk. The engine runs its automatic compactions first, so a manual one would otherwise wait
+// forever.
 func (s *Store) whileCompactionsFit(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	failure, cause := s.fs.Backoff.Failures.Changed(), fmt.Errorf("%w: not enough disk space for a compaction; free up space", base.ErrNoSpace)

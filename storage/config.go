@@ -11,13 +11,11 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// FormatVersion is the version of everything this package writes into a data
-// directory, and of what travels of it. It only ratchets: a directory of an
-// older version is upgraded, one of a newer version is refused.
+// FormatVersion is the version of everything that this package writes into a data directory or a shard stream. It only
+// increases. A directory of an older version is upgraded, and one of a newer version is rejected.
 const FormatVersion = 1
 
-// DefaultShards is the shard count of a directory that is created without
-// saying how many.
+// DefaultShards is the shard count of a new directory if Config.Shards is 0.
 const DefaultShards = 30
 
 // NodeShard is the pseudo shard that holds the node's own data. Only
@@ -95,29 +93,25 @@ const (
 	minMemTableBytes       = 1 << 20 // below this flushing never pays
 )
 
-// Config says what to open and how. The zero value of each field but Dir is
-// its default.
+// Config configures a store. The zero value of each field other than Dir selects its default.
 type Config struct {
 	// Dir is the data directory; it is created if it is missing. "" opens an
 	// empty store in memory, which is Volatile.
 	Dir string
-	// FS is the file system of Dir; nil is that of the operating system.
+	// FS is the file system of Dir. The default is the operating system's.
 	FS FS
-	// NodeID names the node. "" takes what the directory has, or generates
-	// one for a new directory.
+	// NodeID names the node. If it is "", the store uses the ID in the directory, or generates one for a new directory.
 	NodeID string
-	// ClusterID is the cluster that the directory belongs to, "" for that of a node
-	// by itself. A directory of another cluster, or of any if this is "", is refused;
-	// one of a node by itself becomes one of the cluster by SetCluster only.
+	// ClusterID is the cluster that the directory belongs to, or "" for a standalone node. Open rejects a directory that belongs
+	// to a different cluster, or to any cluster if ClusterID is "". A standalone directory joins a cluster only through SetCluster.
 	ClusterID string
-	// Shards is the shard count. 0 takes what the directory has, or
-	// DefaultShards for a new one.
+	// Shards is the shard count. If it is 0, the store uses the count of the directory, or DefaultShards for a new one.
 	Shards int
 	// StartUnsplit gives a new standalone directory one shard and Identity.Splittable, unless Shards or HoldFormat is set.
 	StartUnsplit bool
-	// BuildSplittable has Build set Identity.Splittable, which the source of its one shard had.
+	// BuildSplittable makes Build set Identity.Splittable. It is for data whose source was a splittable store with one shard.
 	BuildSplittable bool
-	// BeforeStart, unless it is nil, gets a store with Identity.Splittable before anything else uses it. It may call Split.
+	// BeforeStart, if not nil, is called with a splittable store before anything else uses the store. It may call Split.
 	BeforeStart func(*Store) error
 	Durability  Durability
 	// MemTableBytes is the size at which a memtable is flushed.
@@ -128,10 +122,10 @@ type Config struct {
 	// the read cache off.
 	ReadCacheBytes int64
 	Compression    Compression
-	// DiskReserveBytes is how much of the disk stays free: below it Writable
-	// reports ErrNoSpace. 0 is what reserveBytes says; < 0 turns the reserve off.
+	// DiskReserveBytes is the disk space to keep free. With less free space, Writable returns ErrNoSpace. 0 selects the default
+	// (see reserveBytes), and a negative value turns the reserve off.
 	DiskReserveBytes int64
-	// Transient adds the share of the disk at which a kubelet evicts pods to the default reserve.
+	// Transient adds to the default reserve the share of the disk below which a Kubernetes kubelet evicts pods.
 	Transient bool
 	// HoldFormat gives a new directory the format of the previous release. A standalone
 	// store then also refuses to raise its format; a cluster decides that for its members.
@@ -140,8 +134,8 @@ type Config struct {
 	HeldFormat int
 	// Logger receives what the engine reports; nil discards it.
 	Logger *slog.Logger
-	// Keys wraps the data keys of an encrypted directory. A directory that is not
-	// encrypted becomes so when it is opened with it; nil leaves it as it is.
+	// Keys wraps the data keys of an encrypted directory. Opening an unencrypted directory with Keys turns encryption on. With
+	// nil, an unencrypted directory stays unencrypted.
 	Keys cryptfs.Provider
 	// RestoreUnencrypted lets a restore accept an unencrypted backup although Keys is set.
 	RestoreUnencrypted bool
@@ -152,8 +146,8 @@ type Config struct {
 	building bool             // Build is filling the store, and writes the identity last
 	inMemory bool             // Dir was ""
 	kept     *diskio.Kept     // the small files of the directory
-	keys     *cryptfs.Keys    // of an encrypted directory; FS uses them
-	watchdog *diskio.Watchdog // sees the operations of FS; nil unless the directory was claimed
+	keys     *cryptfs.Keys    // the data keys that FS uses; nil if the directory is not encrypted
+	watchdog *diskio.Watchdog // monitors the operations of FS; set by Claim
 }
 
 // withDefaults returns the config with every zero field filled in.
@@ -188,7 +182,7 @@ func (cfg Config) withDefaults() Config {
 // memDir is where an in-memory store lives in its private file system.
 const memDir = "/mem"
 
-// validate reports what Open cannot work with.
+// validate returns an error if a field has an invalid value.
 func (cfg Config) validate() error {
 	switch {
 	case cfg.Shards < 0 || cfg.Shards > base.MaxShards:

@@ -14,7 +14,7 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// patrol looks after the files of the store until it is closed.
+// patrol runs the scrubber, which checks the store's files, until the store is closed or fenced.
 func (s *Store) patrol() {
 	ctx, cancel := s.untilUnusable(context.Background())
 	defer cancel()
@@ -25,10 +25,10 @@ func (s *Store) patrol() {
 	p.Run(ctx)
 }
 
-// Findings returns the results of the patrols of the data directory. The raft log reports there too.
+// Findings returns the results of the scrubbers of the data directory, including the scrubber of the Raft log.
 func (s *Store) Findings() *diskio.Findings { return &s.findings }
 
-// Damage describes DamagedFile for an operator; "" if there is none.
+// Damage describes the fault of DamagedFile for an operator. It returns "" if there is no such file.
 func (s *Store) Damage() string {
 	found := s.findings.First()
 	switch damaged, unreadable := s.events.DamagedFile(), s.UnreadableFile(); {
@@ -42,20 +42,20 @@ func (s *Store) Damage() string {
 	return ""
 }
 
-// DamagedFile returns the path of a data file in which a read has met damage since the store was opened, or else UnreadableFile,
-// or else that of a file among the Findings.
+// DamagedFile returns the path of a faulty file, or "". In order of preference, that is a data file in which a read has found
+// corruption since the store was opened, UnreadableFile, or a file in Findings.
 func (s *Store) DamagedFile() string {
 	return cmp.Or(s.events.DamagedFile(), s.UnreadableFile(), s.findings.First().Path)
 }
 
-// UnreadableFile returns the path of a data file that the disk has failed to read, until Recheck can read it; "" if there is none.
+// UnreadableFile returns the path of a data file that the disk has failed to read, or "". A successful Recheck clears it.
 func (s *Store) UnreadableFile() string { return s.fs.Unreadable.File() }
 
-// Recheck reads a data file that DamagedFile has named, also before the store was opened, and has that name it again if it is still there and
-// damaged or unreadable. After an error that is not known.
+// Recheck verifies a file that DamagedFile has returned, possibly before a restart. If the file still exists and is corrupt or
+// unreadable, DamagedFile returns it again. An error means that the state of the file is unknown.
 func (s *Store) Recheck(ctx context.Context, path string) error {
 	if !strings.HasSuffix(path, tableSuffix) {
-		return nil // the start has read it
+		return nil // Open has already read all files other than tables
 	}
 	if err := s.enter(); err != nil {
 		return err

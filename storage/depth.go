@@ -7,17 +7,18 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// depth finds out how far the compaction of L0 lags behind. The number of sublevels does not tell: the files of rising keys lie like
-// stairs, which are many sublevels, and the engine leaves them alone.
+// depth measures how far the compaction of the engine's level 0 (L0) has fallen behind. The number of sublevels overstates this.
+// With ascending keys, each file overlaps only its neighbors, like stairs. That creates many sublevels, which the engine does not
+// compact.
 type depth struct {
-	count, bytes int64 // of L0, when most was found
-	most         int   // files over one key
+	count, bytes int64 // the file count and size of L0 when most was computed
+	most         int   // the largest number of files that overlap at one key
 }
 
-// due returns how many sublevels of L0 the engine means to compact. It goes by the most files that lie over one key, and by the
-// number of files.
+// due returns how many sublevels of L0 the engine intends to compact. Like the engine, it considers the largest number of files
+// that overlap at one key, and the total number of files.
 func (d *depth) due(db *pebble.DB, l0 *pebble.LevelMetrics) float64 {
-	if l0.Sublevels <= l0SlowFrom { // not worth a list of all files
+	if l0.Sublevels <= l0SlowFrom { // too few to justify listing all files
 		return float64(l0.Sublevels)
 	}
 	if d.count != l0.TablesCount || d.bytes != l0.TablesSize {
@@ -26,7 +27,7 @@ func (d *depth) due(db *pebble.DB, l0 *pebble.LevelMetrics) float64 {
 			*d = depth{count: l0.TablesCount, bytes: l0.TablesSize, most: mostOverOneKey(levels[0])}
 		}
 	}
-	// FillFactor has the number of files, but lacks those that are being compacted.
+	// FillFactor accounts for the number of files, but omits those that are being compacted.
 	return min(float64(l0.Sublevels), max(float64(d.most), l0.FillFactor*compactSublevels))
 }
 

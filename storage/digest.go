@@ -9,16 +9,16 @@ import (
 	"github.com/distributedcache/cache/storage/internal/keyenc"
 )
 
-// Digest sums up consecutive records of a shard: keys, versions, expiry times and values. Equal records give equal digests.
-// The zero Digest stands for no records.
+// Digest is a hash of consecutive records of a shard: their keys, versions, expiry times and values. Equal records have equal
+// digests. The zero Digest stands for no records.
 type Digest struct {
 	Items, Bytes int
-	Last         string // the stored form of the last key, which sorts as keys do; see KeyOf
+	Last         string // the last key in its order-preserving encoding; KeyOf decodes it
 	Sum          [sha256.Size]byte
 }
 
-// Digest sums up the records behind the Last of another digest, also expired ones, until it has maxItems or maxBytes.
-// Replicas compare the results, so later versions must compute the same.
+// Digest hashes the next records of a shard, including expired ones, until it reaches maxItems or maxBytes. after is the Last of
+// the previous digest, or "". Replicas compare their results, so future releases must compute the same hash.
 func (sn *Snapshot) Digest(shard base.ShardID, after string, maxItems, maxBytes int) (d Digest, err error) {
 	lower := append(append(keyenc.AppendPrefix(nil, shard, keyenc.SpaceRecord), after...), 0)
 	var last, head []byte
@@ -42,7 +42,7 @@ func (sn *Snapshot) Digest(shard base.ShardID, after string, maxItems, maxBytes 
 	return d, nil
 }
 
-// KeyOf returns the key for the Last of a digest; zero if the stored form is damaged.
+// KeyOf decodes the Last of a digest. It returns the zero Key if the encoding is corrupt.
 func KeyOf(last string) base.Key {
 	key, _ := keyenc.DecodeBound([]byte(last))
 	return key

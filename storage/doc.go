@@ -1,7 +1,7 @@
 // Package storage is the on-disk store of a node. It keeps the versioned records,
 // expiry index and metadata of all shards in one LSM engine (Pebble). It knows
 // nothing about commands, peers or users, and callers specify the shard of each
-// key. Applications should use package cache instead.
+// key.
 //
 // This package is not a stable API. Applications use package cache.
 //
@@ -12,6 +12,15 @@
 // read, use a [Space] for the latest state of one shard, or a [Snapshot] for a
 // point-in-time view of all shards. A [Scanner] reads records in key order, one
 // page at a time.
+//
+// # Terms
+//
+//   - An engine key, or physical key, is a key as Pebble stores it: the shard, the
+//     key space (such as records or the expiry index), and the encoded key.
+//   - The log is the engine's write-ahead log. Data files, or tables, are its sstables.
+//   - L0 is the engine's level 0, which receives flushed memtables. Its overlapping
+//     files form sublevels, and a read may have to search each sublevel.
+//   - The identity is the file IDENTITY, which names the node, cluster and format.
 //
 // # Invariants
 //

@@ -13,8 +13,8 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// openKeys puts the encryption of a directory under all that is read and written in it from
-// now on, if it has keys. It must be locked.
+// openKeys loads the data keys of the directory, if it has any, and replaces cfg.FS with an encrypting file system. The directory
+// must be locked.
 func (cfg *Config) openKeys() error {
 	if cfg.inMemory {
 		return nil
@@ -33,8 +33,8 @@ func (cfg *Config) openKeys() error {
 	return nil
 }
 
-// encrypt is openKeys for a directory that is to be encrypted if the config has a provider
-// of keys. What an older directory has is encrypted as files are rewritten.
+// encrypt is like openKeys, and also turns encryption on if the config has a key provider. The existing files of an unencrypted
+// directory are encrypted as they are rewritten.
 func (cfg *Config) encrypt() error {
 	if err := cfg.openKeys(); err != nil || cfg.inMemory || cfg.keys == nil && cfg.Keys == nil {
 		return err
@@ -56,7 +56,7 @@ func (cfg *Config) encrypt() error {
 			return err
 		}
 	}
-	if exists && !id.Has(formatKeys) { // from here on older versions refuse the directory
+	if exists && !id.Has(formatKeys) { // older releases reject the directory from this point on
 		id.Format += formatKeys
 		if err := writeIdentity(cfg.FS, cfg.Dir, id); err != nil {
 			return diskio.Typed("write "+identityFile, err)
@@ -65,8 +65,8 @@ func (cfg *Config) encrypt() error {
 	return cfg.keys.FinishRotation(cfg.Keys)
 }
 
-// hasFiles reports whether the directory has more than its lock, such as what is left of
-// one that was never finished.
+// hasFiles reports whether the directory contains any files of a node other than the lock, the ballast and leftovers of KEYS.
+// Even a directory without an identity may have some, if its creation was interrupted.
 func (cfg *Config) hasFiles() (bool, error) {
 	names, err := cfg.FS.List(cfg.Dir)
 	for _, name := range names {
@@ -77,7 +77,7 @@ func (cfg *Config) hasFiles() (bool, error) {
 	return false, diskio.Typed("data directory", err)
 }
 
-// newKeys gives a directory its first data key.
+// newKeys creates the first data key of a directory. plain is whether the directory contains unencrypted files.
 func (cfg *Config) newKeys(plain bool) (err error) {
 	if cfg.keys, err = cryptfs.Create(cfg.FS, cfg.Dir, cfg.Keys, plain); cfg.keys != nil {
 		cfg.FS = cfg.keys.FS()
@@ -85,9 +85,9 @@ func (cfg *Config) newKeys(plain bool) (err error) {
 	return err
 }
 
-// RotateKeys makes a new data key, has p wrap all keys, and rewrites the data files, of the
-// raft log too, that have another one. Log, manifest and other small files follow when the
-// directory is opened next. Writes and reads go on.
+// RotateKeys creates a new data key, wraps all data keys with p, and re-encrypts the data files that use an older key, including
+// those of the Raft log. Logs, manifests and other small files are re-encrypted when the directory is next opened. Reads and writes
+// continue during the rotation.
 func (s *Store) RotateKeys(ctx context.Context, p cryptfs.Provider, progress func(base.Progress)) error {
 	s.fs.CheckMoved()
 	if err := s.enter(); err != nil {
@@ -104,7 +104,7 @@ func (s *Store) RotateKeys(ctx context.Context, p cryptfs.Provider, progress fun
 	return s.cfg.keys.Rotate(ctx, p, before, progress)
 }
 
-// checkRoomForCopy returns an error if the disk has no room for a copy of a data file beside the reserve.
+// checkRoomForCopy returns an error if a copy of a data file of this size would use part of the disk reserve.
 func (s *Store) checkRoomForCopy(bytes int64) error {
 	if disk := s.disk.Load(); disk != nil && disk.free-bytes < disk.reserve {
 		return fmt.Errorf("%w: rotation copies each data file, and the largest remaining one is %d MiB, but only %d MiB are free above the reserve; "+

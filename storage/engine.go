@@ -9,7 +9,7 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// How the engine is tuned.
+// These constants tune the engine.
 const (
 	blockBytes      = 8 << 10   // a point read decompresses one block
 	indexBlockBytes = 128 << 10 // larger ones keep indexes one level deep
@@ -17,23 +17,22 @@ const (
 
 	// memTablesBeforeStall bounds memtables that wait for their flush.
 	memTablesBeforeStall = 3
-	// memTablesInCache is how many memtables the block cache has room for
-	// beside the blocks: the engine takes the memory of memtables out of the
-	// cache, and without this room two of them could leave nothing for blocks.
+	// memTablesInCache is the number of memtables by which the block cache is enlarged. The engine charges the memory of
+	// memtables to that cache, so two of them could otherwise leave no room for blocks.
 	memTablesInCache = 2
-	// memTablesInBase is how many memtables fit into the level below L0. It takes them all at once when L0 is compacted, and
-	// is rewritten each time: if it had room for one, twice as much would be written in all.
+	// memTablesInBase is the size of the base level, the level below L0, in memtables. Each compaction of L0 moves about that
+	// many memtables into the base level and rewrites it. With room for only one, the total write volume would double.
 	memTablesInBase, minBaseBytes = 4, 64 << 20
 	// A flush writes about filesPerMemTable files, and file sizes double with each level. Every file costs several syncs, which
 	// delay those of the log. A compaction needs free space for about ten files, so they must not be too large either.
 	filesPerMemTable                              = 8
 	minTableBytes, maxL0TableBytes, maxTableBytes = 2 << 20, 8 << 20, 64 << 20
-	// neverStallL0 turns the engine's own L0 stall off: it can only be left
-	// by a compaction, which a fenced store does not run. See watchL0.
+	// neverStallL0 turns off the engine's own L0 write stall. Only a compaction can end that stall, and a fenced store runs
+	// none. watchL0 stalls writes instead.
 	neverStallL0 = 1 << 20
 
-	// The engine keeps between minOpenFiles and maxOpenFiles data files open, a quarter of what the process may. A read of another
-	// file has to open it and to read its properties. 100 GB are some 2,500 files.
+	// The engine may use a quarter of the process's limit on open files, but at least minOpenFiles and at most maxOpenFiles.
+	// A read of any other data file must first open it and load its properties. 100 GB of data are about 2,500 files.
 	minOpenFiles, maxOpenFiles = 1000, 16_384
 
 	tableSuffix = ".sst" // of data files
@@ -47,10 +46,10 @@ func engineOptions(cfg Config, cache *pebble.Cache) *pebble.Options {
 		DisableWAL:                  cfg.Durability == Volatile,
 		MemTableSize:                uint64(cfg.MemTableBytes),
 		MemTableStopWritesThreshold: memTablesBeforeStall,
-		L0CompactionThreshold:       2 * compactSublevels, // it counts each twice
+		L0CompactionThreshold:       2 * compactSublevels, // the engine counts each sublevel twice
 		L0StopWritesThreshold:       neverStallL0,
 		LBaseMaxBytes:               baseBytes(cfg.MemTableBytes),
-		FormatMajorVersion:          pebble.FormatValueSeparation, // a newer engine must not make it newer by itself
+		FormatMajorVersion:          pebble.FormatValueSeparation, // pinned, so that a Pebble upgrade does not change the format
 		CompactionConcurrencyRange:  func() (int, int) { return 1, maxCompactions(runtime.GOMAXPROCS(0)) },
 		MaxOpenFiles:                openFiles(diskio.OpenFilesLimit()),
 		FS:                          cfg.FS,
@@ -63,7 +62,7 @@ func engineOptions(cfg Config, cache *pebble.Cache) *pebble.Options {
 	for i := range opts.TargetFileSizes {
 		opts.TargetFileSizes[i] = min(min(max(cfg.MemTableBytes/filesPerMemTable, minTableBytes), maxL0TableBytes)<<i, maxTableBytes)
 	}
-	opts.Levels[len(opts.Levels)-1].FilterPolicy = pebble.NoFilterPolicy // a point read uses none there
+	opts.Levels[len(opts.Levels)-1].FilterPolicy = pebble.NoFilterPolicy // point reads do not use filters in the last level
 	compression := pebble.DBCompressionFastest
 	switch cfg.Compression {
 	case CompressionNone:

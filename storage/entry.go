@@ -12,8 +12,8 @@ import (
 	"github.com/distributedcache/cache/storage/internal/stream"
 )
 
-// readEntries checks every entry of a stream and calls fn with it. The key is physical; both slices are valid
-// until fn returns. The result is nil only if the stream is whole and sound.
+// readEntries validates every entry of a stream, and calls fn with its engine key and value. Both slices are valid until fn
+// returns. The result is nil only if the stream is complete and intact.
 func readEntries(ctx context.Context, sr *stream.Reader, fn func(key, value []byte) error) error {
 	prefix := keyenc.AppendShardStart(nil, sr.Header().Shard)[:shardPrefixLen]
 	var phys []byte
@@ -36,8 +36,8 @@ func readEntries(ctx context.Context, sr *stream.Reader, fn func(key, value []by
 	return base.GivenUp(ctx)
 }
 
-// checkEntry decodes a physical entry as far as this package knows its
-// meaning, and returns its space. The error wraps ErrCorrupt.
+// checkEntry validates an engine key and its value, as far as this package knows their format, and returns the key's space. The
+// error wraps ErrCorrupt.
 func checkEntry(key, value []byte) (keyenc.Space, error) {
 	_, space, _, err := keyenc.SplitPrefix(key)
 	if err != nil {

@@ -13,32 +13,29 @@ import (
 	"github.com/distributedcache/cache/storage/internal/stream"
 )
 
-// exportPageBytes is how much is read from the engine at a time: enough that
-// opening an iterator for it costs nothing, little enough that a slow reader
-// of the stream pins no data files and that Close does not wait for it.
+// exportPageBytes is how much an export reads from the engine at a time. It is large enough that the cost of opening an iterator
+// is negligible. The iterator is closed after each page, so a slow consumer neither pins data files nor delays Close.
 const exportPageBytes = 1 << 20
 
-// shardPrefixLen is how much of a physical key a stream leaves out: it names
-// its shard in the header.
+// shardPrefixLen is the length of the shard number in an engine key. A stream omits it, because its header names the shard.
 const shardPrefixLen = 2
 
 // StreamInfo describes a whole shard snapshot stream.
 type StreamInfo = stream.Info
 
-// Export writes everything that a shard has in the snapshot, but for its history, to w as one stream, sorted and checksummed. NodeShard exports the
-// node's own entries. It holds about a mebibyte in memory, whatever the size
-// of the shard, and makes few, large writes. ctx is asked between the writes.
-// After an error the stream is incomplete, and no reader takes it for whole.
+// Export writes a shard's entries in the snapshot, except its watch history, to w as one sorted and checksummed stream. With
+// NodeShard, it exports the node's own entries. It needs about 1 MiB of memory regardless of the shard's size, and makes few, large
+// writes, between which it checks ctx. After an error the stream is incomplete, and readers reject it.
 func (sn *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) (StreamInfo, error) {
 	return sn.export(ctx, shard, keyenc.AppendPrefix(nil, shard, keyenc.SpaceChange), w)
 }
 
-// ExportReplica is Export with the history of the shard.
+// ExportReplica is like Export, and includes the shard's watch history.
 func (sn *Snapshot) ExportReplica(ctx context.Context, shard base.ShardID, w io.Writer) (StreamInfo, error) {
 	return sn.export(ctx, shard, keyenc.AppendShardEnd(nil, shard), w)
 }
 
-// export writes the entries of a shard before end.
+// export writes the entries of a shard whose engine keys are less than end.
 func (sn *Snapshot) export(ctx context.Context, shard base.ShardID, end []byte, w io.Writer) (StreamInfo, error) {
 	if err := sn.s.checkShard(shard); err != nil {
 		return StreamInfo{}, err
@@ -79,7 +76,7 @@ func ExportNode(w io.Writer, shards int, key, value []byte) (StreamInfo, error) 
 	return sw.Close()
 }
 
-// AddNodeEntry returns a source whose stream of NodeShard has one more meta entry, or another value for it.
+// AddNodeEntry returns a source that adds a meta entry to the NodeShard stream of from, or replaces the entry with that key.
 func AddNodeEntry(from Source, key, value []byte) Source {
 	return &addingSource{Source: from, key: key, value: value}
 }
@@ -94,7 +91,7 @@ func (a *addingSource) Export(ctx context.Context, shard base.ShardID, w io.Writ
 	if shard != NodeShard {
 		return a.Source.Export(ctx, shard, w)
 	}
-	var own bytes.Buffer // a few entries
+	var own bytes.Buffer // small: the node has only a few entries
 	if _, err := a.Source.Export(ctx, shard, &own); err != nil {
 		return StreamInfo{}, err
 	}
@@ -126,7 +123,7 @@ func (a *addingSource) Export(ctx context.Context, shard base.ShardID, w io.Writ
 	return sw.Close()
 }
 
-// StreamHeaderBytes is the length of the beginning of a stream, in which alone two exports of the same entries differ.
+// StreamHeaderBytes is the length of a stream's header. Two exports of the same entries differ only in their headers.
 const StreamHeaderBytes = stream.HeaderBytes
 
 func newStream(w io.Writer, shard base.ShardID, shards int) (*stream.Writer, error) {
@@ -138,7 +135,7 @@ func newStream(w io.Writer, shard base.ShardID, shards int) (*stream.Writer, err
 	})
 }
 
-// entryPage is a run of physical entries in one buffer.
+// entryPage holds consecutive engine keys and their values in one buffer.
 type entryPage struct {
 	next []byte // where the next page starts
 	buf  []byte // per entry: both lengths as u32, key, value

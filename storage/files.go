@@ -9,11 +9,11 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// maxFileBytes bounds a small file.
+// maxFileBytes limits the size of each of the Files.
 const maxFileBytes = 64 << 20
 
-// Files are the small files that a node keeps in its data directory, beside the data. They are encrypted if the
-// directory is, and may be loaded and saved while a store is open.
+// Files gives access to the small files that a node keeps in its data directory outside the engine, such as MEMBERSHIP. They are
+// encrypted if the directory is, and may be loaded and saved while a store is open.
 type Files struct {
 	fs      FS
 	dir     string
@@ -23,8 +23,8 @@ type Files struct {
 
 func (f Files) path(name string) string { return f.fs.PathJoin(f.dir, filesDir, name) }
 
-// Load returns a small file; nil if there is none. check returns an error for damaged contents: the second copy of the
-// file takes its place then, and Load writes both anew. Load returns the error of check if both are damaged.
+// Load returns the contents of a small file, or nil if it does not exist. check must return an error for corrupt contents. Load
+// then uses the file's second copy, and rewrites both. If both are corrupt, it returns the error of check.
 func (f Files) Load(name string, check func([]byte) error) ([]byte, error) {
 	file, err := diskio.ReadTwice(f.fs, f.path(name), maxFileBytes+1, func(buf []byte) error {
 		if len(buf) > maxFileBytes {
@@ -39,14 +39,14 @@ func (f Files) Load(name string, check func([]byte) error) ([]byte, error) {
 		return nil, diskio.Typed("read "+name, err)
 	}
 	if !file.Same() {
-		_ = f.Save(name, file.Data) // one copy is enough to go on
+		_ = f.Save(name, file.Data) // a failure is harmless, because one intact copy is enough
 	}
 	f.kept.Keep(f.fs, f.path(name), file.Data)
 	return file.Data, nil
 }
 
-// Save replaces a small file and its copy: after a crash each has the old contents or the new. On a full disk it gives up
-// ballast. It fails if another directory has taken the place of this one.
+// Save replaces a small file and its copy. After a crash, each has either its old or its new contents. On a full disk, Save frees
+// ballast (reserved space). It fails if the directory was moved or replaced.
 func (f Files) Save(name string, data []byte) error {
 	if err := diskio.MakeDir(f.fs, f.fs.PathJoin(f.dir, filesDir)); err != nil {
 		return diskio.Typed("write "+name, err)
@@ -58,7 +58,7 @@ func (f Files) Save(name string, data []byte) error {
 // Files returns the small files of the directory of a store.
 func (s *Store) Files() Files { return Files{s.cfg.FS, s.cfg.Dir, s.ballast, s.cfg.kept} }
 
-// Files returns the small files of the directory. They can be loaded, and not saved.
+// Files returns the small files of the directory, for reading only.
 func (o *Offline) Files() Files {
 	return Files{diskio.ReadOnly(o.s.cfg.FS), o.s.cfg.Dir, o.s.ballast, o.s.cfg.kept}
 }

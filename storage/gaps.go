@@ -13,13 +13,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// maxGaps bounds the index. Every change copies the list, and every write searches it.
+// maxGaps limits the size of the gap index, because every change to it copies the list, and every write searches it.
 const maxGaps = 512
 
-// gap is a range of physical keys, [lower, upper), that holds only deleted keys. It is immutable.
+// gap is a range of engine keys, [lower, upper), that holds only deleted keys. It is immutable once it is in a gapList.
 type gap struct {
 	lower, upper []byte
-	serial       uint64 // the oldest gap is evicted first
+	serial       uint64 // the order of creation; the oldest gap is evicted first
 }
 
 // gapList is sorted, disjoint and immutable.
@@ -39,14 +39,16 @@ func (l gapList) within(lower, upper []byte) gapList {
 // gapIndex remembers where scans found long runs of deleted keys, such as the head of a queue, so that later scans seek past
 // them. The engine would step over each tombstone until a compaction removes it.
 //
-// Invariant: no key in a listed gap exists in the engine. Two rules maintain it. A write cuts its keys out of the list before it
-// becomes visible. A probe, which adds a gap, stops short of every key that was being written at any time while it ran.
+// A gap is added by a probe: a read of the newest state that verifies that a range has no live keys (see probeGap).
+//
+// Invariant: no key in a listed gap exists in the engine. Two rules maintain this. A write removes its keys from the gaps before it
+// becomes visible. And a probe ends its gap before any key that was being written at any time while the probe ran.
 type gapIndex struct {
 	list atomic.Pointer[gapList] // changes under mu
 
 	mu      sync.Mutex // protects the fields below
 	writing []*gapWrite
-	probe   *gap // the range that the running probe may still claim; nil if none runs
+	probe   *gap // the range that the running probe may still add as a gap; nil if no probe is running
 	serial  uint64
 }
 
@@ -88,7 +90,7 @@ func (x *gapIndex) load() gapList {
 	return nil
 }
 
-// store publishes a list that nobody else has seen yet.
+// store publishes l, after evicting its oldest gaps if it has too many. It may modify l, which must not be shared yet.
 func (x *gapIndex) store(l gapList) {
 	if excess := len(l) - maxGaps; excess > 0 {
 		slices.SortFunc(l, func(a, b *gap) int { return cmp.Compare(a.serial, b.serial) })
@@ -122,7 +124,7 @@ func (x *gapIndex) endWrite(w *gapWrite) {
 	w.repr = nil
 }
 
-// cut removes the keys of a write from the list. A gap keeps its parts before the first and after the last of them.
+// cut removes the keys of a write from the gaps. A gap keeps only its parts before the first and after the last key written in it.
 func (x *gapIndex) cut(list gapList, w *gapWrite) {
 	var hits map[int][2][]byte // by gap: the lowest and the highest key written into it
 	w.eachKey(func(key []byte) {
@@ -164,8 +166,8 @@ func (x *gapIndex) cut(list gapList, w *gapWrite) {
 // successor returns the smallest key after key, in new memory.
 func successor(key []byte) []byte { return append(slices.Clip(key), 0) }
 
-// beginProbe starts a probe of [lower, upper), unless another one runs. The caller must open its iterator afterwards, may skip
-// the returned gaps, and must call endProbe.
+// beginProbe starts a probe of [lower, upper). It returns false if another probe is running. Otherwise the caller must open its
+// iterator after this call, may skip the returned gaps, and must call endProbe.
 func (x *gapIndex) beginProbe(lower, upper []byte) (known gapList, ok bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -179,7 +181,7 @@ func (x *gapIndex) beginProbe(lower, upper []byte) (known gapList, ok bool) {
 	return x.load(), true
 }
 
-// endProbe records that the probe found no live key before end, which is nil if it has nothing to report.
+// endProbe finishes a probe that found no live key before end, and adds that range as a gap. A nil end adds nothing.
 func (x *gapIndex) endProbe(end []byte) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -210,8 +212,8 @@ func (x *gapIndex) endProbe(end []byte) {
 // snapshotTries bounds how often a snapshot is retaken because the gaps changed meanwhile.
 const snapshotTries = 4
 
-// snapshotWithGaps returns an engine snapshot and gaps that are empty in it: those of a list that was current both before and
-// after the snapshot was taken.
+// snapshotWithGaps returns an engine snapshot, and gaps that have no live keys in that snapshot. A list of gaps qualifies if it
+// was current both before and after the snapshot was taken.
 func (s *Store) snapshotWithGaps() (*pebble.Snapshot, *gapList) {
 	for range snapshotTries {
 		list := s.gaps.list.Load()
@@ -227,8 +229,9 @@ func (s *Store) snapshotWithGaps() (*pebble.Snapshot, *gapList) {
 	return s.db.NewSnapshot(), nil
 }
 
-// probeGap adds the deleted keys at the start of a span to the index. It reads the newest state, because a scan's snapshot says
-// nothing about later writes. The caller has entered the store. A failed probe only costs speed, so errors are dropped.
+// probeGap adds the run of deleted keys at the start of span to the gap index. It reads the newest state, because a scan's
+// snapshot does not show later writes. The caller must have called s.enter. A failed probe only costs performance, so
+// errors are ignored.
 func (s *Store) probeGap(ctx context.Context, span pebble.KeyRange) {
 	known, ok := s.gaps.beginProbe(span.Start, span.End)
 	if !ok {

@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	// garbageInterval is how often the store decides whether to start a pass.
+	// garbageInterval is how often the store decides whether to start a pass of garbage collection, which compacts all data.
 	garbageInterval = time.Minute
-	// A pass starts once garbage is a garbageShare-th of the data and at least minGarbageBytes. It therefore rewrites at most
+	// A pass starts once garbage is 1/garbageShare of the data, and at least minGarbageBytes. It therefore rewrites at most
 	// garbageShare bytes for each byte that was deleted or flushed.
 	garbageShare, minGarbageBytes = 4, 4 << 20
 	// pieceBytes is how much of the last level one step of a pass covers. Close waits for at most one step.
 	pieceBytes = 256 << 20
-	// bytesPerWastedStep converts the work of scans into garbage, so that small deleted keys that slow scans down are compacted
-	// away too. One step takes longer than compacting this many bytes.
+	// bytesPerWastedStep is the garbage that is counted for each iterator step that a scan wastes, so that small deleted keys
+	// also trigger a pass if they slow scans down. One step takes longer than compacting this many bytes.
 	bytesPerWastedStep = 2
-	// Compacting bytesPerSkip takes as long as a scan needs to pass an old version of a key, and bytesPerSeek as long as a seek in
-	// one more level.
+	// These convert the costs of a scan into the bytes that a compaction processes in the same time. bytesPerSkip is the cost of
+	// skipping an old version of a key, and bytesPerSeek the cost of a seek in one more level.
 	bytesPerSkip, bytesPerSeek = 128, 1 << 10
 )
 
@@ -31,19 +31,19 @@ const (
 // it would keep deleted, expired and overwritten values forever. Only the reclaim goroutine uses it.
 type collector struct {
 	checked time.Time
-	written int64 // Store.written at that time
-	quiet   bool  // less than a memtable was written in the interval before
+	written int64 // the value of Store.written at the last check
+	quiet   bool  // less than one memtable was written between the last two checks
 	floor   int64 // the part of the engine's garbage estimate that the last pass could not remove
 
-	flushed time.Time // by flushWasted
+	flushed time.Time // when flushWasted last flushed
 
-	next      []byte // where the running pass continues; nil if none runs
-	forScans  bool   // scans have paid for the running pass, so it does not wait for a quiet store
+	next      []byte // the key at which the running pass continues; nil if no pass is running
+	forScans  bool   // the pass was started by scansHavePaid, so it also runs while the store is busy
 	notBefore time.Time
 	older     olderSnapshots
 }
 
-// collectGarbage starts a pass if that is due, and compacts the next piece of a running one.
+// collectGarbage starts a pass if one is due, and compacts the next piece of the running pass.
 func (s *Store) collectGarbage(ctx context.Context, c *collector) error {
 	began := time.Now()
 	if began.Sub(c.checked) >= garbageInterval {
@@ -75,8 +75,9 @@ func (s *Store) collectGarbage(ctx context.Context, c *collector) error {
 	return err
 }
 
-// scansHavePaid reports whether scans have lost as much time to the upper levels as merging those into the last one takes. The upper
-// levels must also hold a garbageShare-th of the data, which bounds the extra writes, and the engine must not be behind with its own compactions.
+// scansHavePaid reports whether scans have lost as much time to the engine's upper levels as it would take to merge those into
+// the last level. In addition, the upper levels must hold 1/garbageShare of the data, which limits the extra writes, and the engine
+// must be keeping up with its own compactions.
 func (s *Store) scansHavePaid() bool {
 	m, total := s.metrics.Last(), s.tableBytes()
 	upper := total - m.Levels[len(m.Levels)-1].AggregateSize()
@@ -87,8 +88,8 @@ func (s *Store) scansHavePaid() bool {
 	return s.scanDebt.Load() >= total
 }
 
-// worthCollecting reports whether enough of the store is garbage. The engine's estimate survives a restart, but knows nothing of
-// deletes that are still in a memtable. The store's own count knows those.
+// worthCollecting reports whether enough of the store is garbage. It uses two estimates. The engine's survives a restart, but
+// omits deletes that are still in a memtable. The store's own count, deadBytes, includes those.
 func (s *Store) worthCollecting(c *collector) bool {
 	estimate := s.garbage()
 	c.floor = min(c.floor, estimate)
@@ -101,7 +102,7 @@ func (s *Store) worthCollecting(c *collector) bool {
 		return false
 	}
 	levels, err := s.tables()
-	var uncompressed uint64 // as dead is
+	var uncompressed uint64 // dead counts uncompressed bytes too
 	for _, file := range slices.Concat(levels...) {
 		uncompressed += file.TableStats.RawKeySize + file.TableStats.RawValueSize
 	}
@@ -151,7 +152,8 @@ func (s *Store) tables(opts ...pebble.SSTablesOption) (levels [][]pebble.SSTable
 	return levels, s.ioError("list the data files", err)
 }
 
-// flushWasted flushes the memtable once scans have stepped over many dead entries. A write does the same, but there may be none.
+// flushWasted flushes the memtable once scans have stepped over many deleted or overwritten entries. The next write would do the
+// same (see rotateMemTable), but an idle store has no writes.
 func (s *Store) flushWasted(ctx context.Context, c *collector) error {
 	if s.wasted.Load() <= maxWastedSteps || time.Since(c.flushed) < wasteInterval {
 		return nil
@@ -164,7 +166,7 @@ func (s *Store) flushWasted(ctx context.Context, c *collector) error {
 	return s.Flush(ctx)
 }
 
-// forgetWasted resets the count of wasted steps, and credits them to the next pass.
+// forgetWasted resets the count of wasted steps, and adds them to the garbage that triggers the next pass.
 func (s *Store) forgetWasted() {
 	s.deadBytes.Add(bytesPerWastedStep * s.wasted.Swap(0))
 }

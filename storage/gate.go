@@ -5,9 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// gate counts the uses of an engine or a cache that are in flight, so that Close can
-// wait for them. Unlike a RWMutex a goroutine inside may enter it
-// again: once it is shut, every entry fails instead of waiting for Close.
+// gate counts the running uses of the engine, so that Close can wait for them. Unlike a read lock of an RWMutex, it is reentrant:
+// once the gate is shut, Enter fails instead of blocking until Close has finished.
 type gate struct {
 	// state is twice the number of users inside, plus one when shut.
 	state   atomic.Int64

@@ -7,26 +7,27 @@ import (
 )
 
 const (
-	// holdSublevels is the depth at which L0 is compacted however little it holds, because a scan seeks in every sublevel.
+	// holdSublevels is the number of sublevels at which L0 is compacted however small it is, because a scan seeks in each sublevel.
 	holdSublevels = 16
 	// holdMemTables is how many memtables of data make L0 worth compacting.
 	holdMemTables = 3
-	// maxHold bounds a hold, since it also delays the compaction of other levels.
+	// maxHold limits how long compactions are postponed, because the hold also applies to the other levels.
 	maxHold = time.Minute
 )
 
-// l0Hold postpones compactions while L0 is thin. A compaction of L0 rewrites the whole level below it, which is wasteful for a
-// few small flushes. Regrouping, log truncation and snapshot transfers cause many of these. Only the maintenance goroutine uses it.
+// l0Hold postpones (holds) compactions while the engine's level 0 (L0) contains little data. A compaction of L0 rewrites the whole
+// level below it, which is wasteful for a few small flushes. Regrouping, log truncation and snapshot transfers cause many such
+// flushes. Only the maintenance goroutine uses it.
 type l0Hold struct {
-	since time.Time // when L0 became deep enough to be compacted soon; zero if it is not
+	since time.Time // when L0 came within one sublevel of being compacted; zero if it has fewer sublevels
 	// extra is how many sublevels L0 has because of the hold. They are not a sign that compactions lag.
 	extra int32
 }
 
-// update reports whether compactions should wait. If allowed is false, they must not.
+// update reports whether compactions should be postponed. It always returns false if allowed is false.
 func (h *l0Hold) update(now time.Time, levels []pebble.LevelMetrics, memTableBytes int64, allowed bool) (hold bool) {
 	l0 := &levels[0]
-	// The hold starts one sublevel early, because the engine schedules the compaction before we see the next flush.
+	// The hold starts one sublevel early, because the engine would schedule the compaction before update sees the next flush.
 	if l0.Sublevels < compactSublevels-1 {
 		*h = l0Hold{}
 		return false

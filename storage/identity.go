@@ -12,13 +12,13 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// replaceIdentity is writeIdentity for a store that is open, whose patrol has to know.
+// replaceIdentity is writeIdentity for an open store. It also updates the contents from which the scrubber repairs the file.
 func (cfg *Config) replaceIdentity(fsys vfs.FS, id Identity) error {
 	return cfg.kept.Replace(fsys, fsys.PathJoin(cfg.Dir, identityFile), id.Encode())
 }
 
-// mendIdentity writes both copies of the identity anew unless they are sound and the same. Directories of earlier versions have
-// no copy. A store opens without it.
+// mendIdentity rewrites the identity file and its copy, unless both are intact and equal. Directories of early releases have no
+// copy. A failure is only logged, because the store can open with one of the two.
 func mendIdentity(cfg Config, ballast *diskio.Ballast) {
 	id, file, err := loadIdentity(cfg.FS, cfg.Dir)
 	if err != nil {
@@ -33,12 +33,12 @@ func mendIdentity(cfg Config, ballast *diskio.Ballast) {
 	}
 }
 
-// identify reads the identity of the directory, checks it against the config,
-// or makes a new one. fresh says that it must still be written.
+// identify reads the identity of the directory and checks it against the config. If there is none, it returns a new identity and
+// sets fresh, and the caller must write it.
 func identify(fsys vfs.FS, cfg Config) (id Identity, fresh bool, err error) {
 	id, err = readIdentity(fsys, cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		if other := nestedNode(fsys, cfg.Dir); other != "" { // not refused: it may have been moved aside on purpose
+		if other := nestedNode(fsys, cfg.Dir); other != "" { // only a warning: that directory may have been moved there on purpose
 			cfg.Logger.Warn("starting without data in a parent of another node's data directory; is the path correct?", "dir", cfg.Dir, "other", other)
 		}
 		return newIdentity(cfg), true, nil
@@ -59,8 +59,8 @@ func identify(fsys vfs.FS, cfg Config) (id Identity, fresh bool, err error) {
 	}
 }
 
-// SetCluster makes the directory one of a cluster, for ever. What the store has of
-// a time without one must have been brought into the form that a cluster needs.
+// SetCluster permanently assigns the directory to a cluster. The caller must already have converted any standalone data into the
+// form that a cluster needs.
 func (s *Store) SetCluster(id string) error {
 	next := s.Identity()
 	next.ClusterID, next.Splittable = id, false
@@ -71,12 +71,12 @@ func (s *Store) SetCluster(id string) error {
 	return nil
 }
 
-// RaiseFormat returns once the identity on the disk says that the directory may have what the release 2142add would
-// take for damage: requests with sums, and commands of version 2. Older versions refuse it from then on.
+// RaiseFormat durably marks the directory as possibly containing request results with sums, and commands of version 2. Releases
+// that support only formats up to 2 would mistake these for corruption, and reject the directory once it is marked.
 func (s *Store) RaiseFormat() error { return s.raise(formatSums) }
 
-// MarkFormat returns once the identity on the disk has a cluster format or a newer one, so that releases which do not know it
-// refuse the directory. Inside Build it sets the format of the new directory.
+// MarkFormat durably marks the directory with at least the given cluster format, so that releases that do not know this format
+// reject the directory. Within Build, it sets the format of the new directory.
 func (s *Store) MarkFormat(clusterFormat int) error {
 	if clusterFormat > base.NewestFormat {
 		return fmt.Errorf("%w: format %d is not supported by this release", base.ErrInvalid, clusterFormat)
@@ -84,13 +84,13 @@ func (s *Store) MarkFormat(clusterFormat int) error {
 	return s.raise(featuresOf(max(clusterFormat, clusterFormatOf(0))))
 }
 
-// ClusterFormat returns the newest cluster format that the directory is marked with. In a cluster, other members may not be yet.
+// ClusterFormat returns the newest cluster format that the directory is marked with. Other members may not be marked yet.
 func (s *Store) ClusterFormat() int { return clusterFormatOf(s.features()) }
 
-// Finalized reports whether the directory is marked with base.Format030 or a newer format. In a cluster, other members may not be yet.
+// Finalized reports whether the directory is marked with base.Format030 or a newer format. Other members may not be marked yet.
 func (s *Store) Finalized() bool { return s.features()&formatFinal != 0 }
 
-// checkHold returns an error if Config.HoldFormat forbids a raise.
+// checkHold returns an error if Config.HoldFormat forbids adding these features to the format.
 func (s *Store) checkHold(features int) error {
 	switch {
 	case !s.cfg.HoldFormat || s.id.ClusterID != "":
@@ -105,7 +105,7 @@ func (s *Store) checkHold(features int) error {
 		base.ErrUnavailable, s.id.NodeID)
 }
 
-// raise adds features to the format in the identity on the disk.
+// raise adds feature bits to the format in the identity file.
 func (s *Store) raise(features int) error {
 	if s.features()&features == features {
 		return nil
@@ -125,7 +125,7 @@ func (s *Store) raise(features int) error {
 	return s.rewriteIdentity(features)
 }
 
-// ProbeSpace writes a small file, and so returns ErrNoSpace on a full disk. A synced batch would wait for space instead.
+// ProbeSpace tests for a full disk by rewriting a small file, which fails with ErrNoSpace. A synced batch would wait for space.
 func (s *Store) ProbeSpace() error {
 	s.raising.Lock()
 	defer s.raising.Unlock()
@@ -147,10 +147,10 @@ func (s *Store) rewriteIdentity(features int) error {
 	return nil
 }
 
-// features returns the bits of the format that the identity on the disk has.
+// features returns the feature bits of the format in the identity file.
 func (s *Store) features() int { return (s.id.Format - FormatVersion) | int(s.raised.Load()) }
 
-// writeIdentityNow writes the identity for a caller with a deadline: s.fs would wait for space.
+// writeIdentityNow writes the identity, and fails at once on a full disk. It bypasses s.fs, which would wait for space.
 func (s *Store) writeIdentityNow(id Identity) error {
 	err := s.ballast.Relieve(func() error { return s.cfg.replaceIdentity(s.cfg.FS, id) })
 	if err != nil && !diskio.IsTransient(err) {
@@ -159,7 +159,7 @@ func (s *Store) writeIdentityNow(id Identity) error {
 	return diskio.Typed("write "+identityFile, err)
 }
 
-// FormatRaised reports whether RaiseFormat has been called for the directory, now or before it was opened.
+// FormatRaised reports whether RaiseFormat has ever been called for the directory.
 func (s *Store) FormatRaised() bool { return s.features()&formatSums != 0 }
 
 func newIdentity(cfg Config) Identity {

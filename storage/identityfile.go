@@ -13,11 +13,11 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// The format in an identity is FormatVersion plus a bit for each feature that an older version would take for damage.
-// From formatSums on, each cluster format has the next bit. The entries of the directory keep FormatVersion.
+// The format in an identity is FormatVersion plus one bit for each feature that an older release would mistake for corruption.
+// Starting with formatSums, each cluster format adds the next bit. The entries in the engine still have FormatVersion.
 const (
 	formatKeys  = 1 << iota // the directory is encrypted, or was
-	formatSums              // the directory remembers requests with sums, or has commands of version 2
+	formatSums              // the directory has request results with sums, or commands of version 2
 	formatHot               // the directory has commands of version 4, which transactions with hot keys use
 	formatFinal             // the upgrade from 0.2.0 has been finalized
 
@@ -36,9 +36,8 @@ func featuresOf(clusterFormat int) int { return 1<<(clusterFormat-1) - formatSum
 // clusterFormatOf returns the newest cluster format whose bit is in features, or 2 if there is none.
 func clusterFormatOf(features int) int { return bits.Len(uint(features|formatKeys)) + 1 }
 
-// unfinishedIdentity is what the identity file holds while a restore runs. It
-// is no identity, so nothing opens a directory in which a restore was
-// interrupted, wherever that happened.
+// unfinishedIdentity is the content of the identity file while a restore runs. It is not a valid identity, so a directory whose
+// restore was interrupted at any point cannot be opened.
 const unfinishedIdentity = "a restore into this directory was not finished; remove it and restore again\n"
 
 // maxNodeIDBytes bounds node ids, which travel in every gossip message.
@@ -47,18 +46,18 @@ const maxNodeIDBytes = 128
 // maxIdentityBytes bounds the bytes that are read of an identity file.
 const maxIdentityBytes = 4096
 
-// Identity says what a data directory is. ClusterID is "" for a directory
-// that never was part of a cluster.
+// Identity identifies a data directory: its format, node, cluster and shard count. ClusterID is "" if the directory has never
+// been part of a cluster.
 type Identity struct {
 	Format    int    `json:"format"`
 	NodeID    string `json:"node_id"`
 	ClusterID string `json:"cluster_id,omitempty"`
 	Shards    int    `json:"shards"`
-	// Splittable says that the directory has one shard because nobody chose a count. It needs cluster format 9. See Store.Split.
+	// Splittable is true if the directory has one shard only because no count was specified. It needs cluster format 9. See Store.Split.
 	Splittable bool `json:"splittable,omitempty"`
 }
 
-// Has reports whether the directory has something of which its format tells.
+// Has reports whether the format includes a feature bit, such as formatKeys.
 func (id Identity) Has(what int) bool { return (id.Format-FormatVersion)&what != 0 }
 
 // Finalized reports whether the directory may hold what 0.2.0 cannot read.
@@ -71,7 +70,7 @@ func (id Identity) ClusterFormat() int { return clusterFormatOf(max(id.Format-Fo
 func (id Identity) Encode() []byte {
 	body, err := json.Marshal(id)
 	if err != nil {
-		panic(err) // a struct of strings and ints
+		panic(err) // unreachable: the struct has only strings, numbers and booleans
 	}
 	return wire.AppendChecksum(body)
 }
@@ -102,8 +101,8 @@ func decodeIdentity(buf []byte) (Identity, error) {
 	return id, nil
 }
 
-// Fits returns an error that wraps ErrInvalid and names both values if the directory is
-// that of another node, or has another number of shards. "" and 0 fit any, and any count fits a directory that can be split.
+// Fits checks that the directory belongs to this node and has this shard count. Otherwise the error wraps ErrInvalid and names
+// both values. An empty node and a count of 0 match any directory, and any count matches a splittable one.
 func (id Identity) Fits(node string, shards int) error {
 	if err := id.hasShards(shards); err != nil && !id.Splittable {
 		return err
@@ -114,7 +113,7 @@ func (id Identity) Fits(node string, shards int) error {
 	return nil
 }
 
-// hasShards returns an error if the directory has another number of shards. 0 fits any.
+// hasShards returns an error if the directory has a different shard count. A count of 0 matches any directory.
 func (id Identity) hasShards(shards int) error {
 	if shards != 0 && shards != id.Shards {
 		return fmt.Errorf("%w: the data directory has %d shards, not %d; the shard count cannot be changed", base.ErrInvalid, id.Shards, shards)
@@ -122,14 +121,14 @@ func (id Identity) hasShards(shards int) error {
 	return nil
 }
 
-// readIdentity reads the identity of a directory, or its copy if the file is damaged or missing. The error
-// wraps fs.ErrNotExist if there is none.
+// readIdentity reads the identity of a directory, from its copy if the file is corrupt or missing. The error wraps
+// fs.ErrNotExist if there is no identity.
 func readIdentity(fsys vfs.FS, dir string) (Identity, error) {
 	id, _, err := loadIdentity(fsys, dir)
 	return id, err
 }
 
-// loadIdentity is readIdentity that also returns both copies.
+// loadIdentity is like readIdentity, and also returns the contents of the file and its copy.
 func loadIdentity(fsys vfs.FS, dir string) (id Identity, file diskio.Twice, err error) {
 	file, err = diskio.ReadTwice(fsys, fsys.PathJoin(dir, identityFile), maxIdentityBytes, func(buf []byte) error {
 		_, err := decodeIdentity(buf)

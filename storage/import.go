@@ -22,37 +22,30 @@ import (
 )
 
 const (
-	// importPrefix begins the name of the directories in which imports build
-	// their data files, next to the engine's.
+	// importPrefix starts the names of the temporary directories in which imports build their data files, next to the engine's
+	// directory.
 	importPrefix = "import-"
 
-	// importTableBytes is when an import begins the next data file: about what
-	// the engine makes of the lowest level by itself.
+	// importTableBytes is the size at which an import starts its next data file. It matches the engine's files in the last level.
 	importTableBytes = 64 << 20
 
-	// importSyncBytes is how much of a data file may wait in the page cache.
+	// importSyncBytes limits how much of a data file may remain unsynced in the page cache.
 	importSyncBytes = 1 << 20
 
-	// importLevel is the level for whose blocks and compression the files are
-	// built: they go to the lowest one.
+	// importLevel is the engine's last level. Imported files end up there, so they use its block size and compression.
 	importLevel = 6
 
-	// importCheckEvery is how many entries are added between two looks at the free space: 16 MiB of the
-	// longest values.
+	// importCheckEvery is the number of entries between two checks of the free space. That is 16 MiB with the longest values.
 	importCheckEvery = 4
 )
 
-// Import replaces everything that a shard has by what a stream of Export
-// holds. It reads and checks the whole stream first and changes nothing if
-// there is the least fault: ErrCorrupt says what is damaged and where,
-// ErrInvalid that the stream is sound but of another shard, shard count or
-// format. The replacement is atomic and durable on return. It holds only a
-// few blocks in memory, whatever the size of the shard, and takes as much
-// room on the disk as the shard.
+// Import replaces the contents of a shard with a stream that Export has written. It first reads and verifies the whole stream,
+// and changes nothing if there is any fault. The error then wraps ErrCorrupt and describes the corruption, or wraps ErrInvalid if the
+// stream is intact but has a different shard, shard count or format. The replacement is atomic, and durable when Import returns. It
+// needs only a few blocks of memory regardless of the shard's size, and as much free disk space as the shard takes.
 //
-// Nobody may write to the shard meanwhile. Snapshots that were taken before
-// are no longer valid for this shard: they give ErrUnavailable for it. See
-// Snapshot.Protect for the exception.
+// The shard must not be written during the import. Older snapshots become invalid for this shard, and return ErrUnavailable for it.
+// See Snapshot.Protect for the exception.
 func (s *Store) Import(ctx context.Context, shard base.ShardID, r io.Reader) (info StreamInfo, err error) {
 	if err := s.checkShard(shard); err != nil {
 		return StreamInfo{}, err
@@ -88,8 +81,8 @@ func (s *Store) Import(ctx context.Context, shard base.ShardID, r io.Reader) (in
 	return sr.Info(), nil
 }
 
-// checkImportSpace returns an error if the disk is full. A store of replicas waits for space instead, as
-// the leader would otherwise send the same snapshot again and again.
+// checkImportSpace returns an error if the disk is full. A Volatile store, which holds replicas, waits for space instead, because
+// the leader would otherwise resend the same snapshot repeatedly.
 func (s *Store) checkImportSpace(ctx context.Context) error {
 	for {
 		err := s.Writable()
@@ -106,13 +99,13 @@ func (s *Store) checkImportSpace(ctx context.Context) error {
 	}
 }
 
-// importError is a fault of the store that imports, as opposed to one of the
-// stream.
+// importError marks a failure of the importing store, as opposed to a fault in the stream.
 type importError struct{ cause error }
 
 func (e *importError) Error() string { return e.cause.Error() }
 func (e *importError) Unwrap() error { return e.cause }
 
+// targetError marks err, if it is not nil, as a failure of the importing store.
 func targetError(err error) error {
 	if err == nil {
 		return nil
@@ -128,7 +121,7 @@ func (s *Store) checkShard(shard base.ShardID) error {
 	return nil
 }
 
-// checkHeader returns an error if a stream is not one of this shard.
+// checkHeader returns an error if a stream has a different format, shard or shard count than expected.
 func (s *Store) checkHeader(h stream.Header, shard base.ShardID) error {
 	switch {
 	case h.DataFormat != FormatVersion:
@@ -141,10 +134,9 @@ func (s *Store) checkHeader(h stream.Header, shard base.ShardID) error {
 	return nil
 }
 
-// replaceShard puts data files in the place of everything a shard has.
+// replaceShard replaces the contents of a shard with the data files of b.
 func (s *Store) replaceShard(ctx context.Context, shard base.ShardID, b *tableBuilder) error {
-	// The engine would not ingest under what it still has in memory of the
-	// shard, but log the ingestion for later.
+	// Flush first. If a memtable still held keys of the shard, the engine would only log the ingestion, and perform it later.
 	if err := s.Flush(ctx); err != nil {
 		return err
 	}
@@ -165,18 +157,19 @@ func (s *Store) replaceShard(ctx context.Context, shard base.ShardID, b *tableBu
 // the engine.
 type tableBuilder struct {
 	s     *Store
-	fs    *diskio.GuardFS // with a fence of its own: a failure ends only this import
-	done  func() bool     // ends the watch on the context of the import
+	fs    *diskio.GuardFS // has its own fence, so a disk error fails only this import
+	done  func() bool     // stops watching the import's context
 	dir   string
 	opts  sstable.WriterOptions
-	w     *sstable.Writer // the open file; nil: none
+	w     *sstable.Writer // the open file, or nil
 	paths []string        // all files, the open one included
-	added int             // entries
-	// deleteFrom, unless nil, has the files delete the old entries, as older snapshots need. It is where the next file begins.
+	added int             // the number of entries added
+	// deleteFrom is not nil if the files must delete the old entries with range tombstones, which keeps older snapshots valid.
+	// It is the key at which the next file's tombstone starts.
 	deleteFrom []byte
 }
 
-// newTableBuilder returns a builder. With waits, it waits for space on a full disk, see checkImportSpace.
+// newTableBuilder returns a builder. If waits is true, it waits for space on a full disk (see checkImportSpace).
 func (s *Store) newTableBuilder(ctx context.Context, waits bool) (*tableBuilder, error) {
 	if err := s.enter(); err != nil {
 		return nil, err
@@ -228,7 +221,7 @@ func (b *tableBuilder) openTable() error {
 	return nil
 }
 
-// closeTable makes the open file durable. Its keys are before end.
+// closeTable finishes the open file and makes it durable. end is an exclusive upper bound of its keys.
 func (b *tableBuilder) closeTable(end []byte) error {
 	if b.deleteFrom != nil {
 		if b.w == nil { // the stream is empty
@@ -237,7 +230,7 @@ func (b *tableBuilder) closeTable(end []byte) error {
 			}
 		}
 		end = slices.Clone(end)
-		if err := b.w.DeleteRange(b.deleteFrom, end); err != nil { // which spares the entries of the same ingestion
+		if err := b.w.DeleteRange(b.deleteFrom, end); err != nil { // does not delete the entries of the same ingestion
 			return err
 		}
 		b.deleteFrom = end
@@ -247,10 +240,10 @@ func (b *tableBuilder) closeTable(end []byte) error {
 	}
 	w := b.w
 	b.w = nil
-	return cmp.Or(w.Close(), b.fs.Fence.Err()) // behind a fence, writes seem to succeed
+	return cmp.Or(w.Close(), b.fs.Fence.Err()) // after the fence has tripped, writes only appear to succeed
 }
 
-// cleanUp removes what the engine has not taken over.
+// cleanUp removes the temporary directory, with any files that the engine has not ingested.
 func (b *tableBuilder) cleanUp() {
 	b.done()
 	b.fs.Release()
@@ -260,12 +253,11 @@ func (b *tableBuilder) cleanUp() {
 	_ = b.s.cfg.FS.RemoveAll(b.dir)
 }
 
-// removeStaleImports removes what imports left behind that were interrupted
-// by a crash. The directory is locked and no import runs in it.
+// removeStaleImports removes the files of imports that a crash interrupted. The directory must be locked, with no import running.
 func removeStaleImports(cfg Config) {
 	names, err := cfg.FS.List(cfg.Dir)
 	if err != nil {
-		return // the engine reports what is wrong with the directory
+		return // opening the engine will report the error
 	}
 	for _, name := range names {
 		if !strings.HasPrefix(name, importPrefix) {

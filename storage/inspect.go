@@ -26,10 +26,10 @@ const (
 	eventsFile = "EVENTS"
 )
 
-// maxNested bounds the entries of a directory that nestedNode looks into, as that may be any directory of the machine.
+// maxNested limits how many entries nestedNode examines, because a wrong path could name any directory on the machine.
 const maxNested = 64
 
-// probe looks for names, and keeps the first error that leaves open whether a name is there.
+// probe tests for files in a directory. It keeps the first disk error that prevented it from telling whether a file exists.
 type probe struct {
 	fsys vfs.FS
 	dir  string
@@ -64,7 +64,8 @@ func (p *probe) hasLike(dir, pattern string) bool {
 
 func (p *probe) hasRaftLog() bool { return p.hasTwice(raftDir+"/log", "FORMAT") }
 
-// hasRaft reports whether there is a raft log, or a record that a replica had one. Empty directories do not count: rsync makes those first.
+// hasRaft reports whether there is a Raft log, or a record that a replica had one. Empty directories do not count, because rsync
+// creates them before it copies any file.
 func (p *probe) hasRaft() bool {
 	return p.hasRaftLog() || p.hasLike(replicasDir+"/started", "shard-*")
 }
@@ -74,7 +75,7 @@ func (p *probe) hasTwice(dir, name string) bool {
 	return p.has(dir, name) || p.has(dir, name+diskio.CopySuffix)
 }
 
-// verdict returns the error that the names suggest, unless the disk has failed to show some.
+// verdict returns err, the conclusion drawn from the tests. If a test failed with a disk error, it returns that error instead.
 func (p *probe) verdict(err error) error {
 	if p.err != nil {
 		return p.err
@@ -88,8 +89,9 @@ func isNode(fsys vfs.FS, dir string) bool {
 	return err == nil
 }
 
-// checkPath returns an ErrInvalid if a directory without an identity is a backup, or misses a data directory by one level. A start
-// would begin empty there, and put its files among those of the other. checkPath writes nothing, and needs no lock.
+// checkPath detects a wrong path. It returns ErrInvalid if dir has no identity and is a backup, or is one level above or below a
+// data directory. A node would otherwise start empty there, and mix its files with the existing ones. checkPath writes nothing, and
+// needs no lock.
 func checkPath(fsys vfs.FS, dir string) error {
 	p := probe{fsys: fsys, dir: dir}
 	var err error
@@ -105,20 +107,20 @@ func checkPath(fsys vfs.FS, dir string) error {
 	return p.verdict(err)
 }
 
-// checkWhole returns an ErrCorrupt if a directory has lost the parts that would tell of the loss of others. A start would
-// take the node, or its replicas, for new: they would drop their data and forget their votes.
+// checkWhole returns ErrCorrupt if a used directory has lost its identity or its Raft log. Without these, the node or its replicas
+// would start as if they were new, and would drop their data and forget their votes.
 func checkWhole(fsys vfs.FS, dir string) error {
 	p := probe{fsys: fsys, dir: dir}
 	var lost string
 	switch ran := p.hasTwice(filesDir, eventsFile); {
 	case !p.hasTwice("", identityFile):
-		hasVotes := p.hasTwice(filesDir, membershipFile) && p.hasRaftLog() // such a member gets its data again
+		hasVotes := p.hasTwice(filesDir, membershipFile) && p.hasRaftLog() // a member that still has its votes can fetch its data again
 		if p.hasLike(engineDir, "*.sst") || (ran || p.hasRaft()) && !hasVotes {
 			lost = identityFile
 		}
 	case ran && p.hasTwice(filesDir, catalogFile) && !p.hasRaft():
 		id, err := readIdentity(fsys, dir)
-		if p.note(err); id.ClusterID != "" { // a node by itself may have the catalog of a join that failed
+		if p.note(err); id.ClusterID != "" { // a standalone node may have a catalog left from a failed join
 			lost = "raft log"
 		}
 	}
@@ -128,7 +130,7 @@ func checkWhole(fsys vfs.FS, dir string) error {
 	return p.verdict(fmt.Errorf("%w: %s has files of a node, but no %s; %s", base.ErrCorrupt, dir, lost, diskio.AdviceIncomplete))
 }
 
-// nestedNode returns a data directory right below a directory without an identity, where cp -r puts it if the target exists; "" if there is none.
+// nestedNode returns a data directory directly below dir, or "" if there is none. cp -r puts a copy there if its target exists.
 func nestedNode(fsys vfs.FS, dir string) string {
 	names, _ := fsys.List(dir)
 	for _, name := range names[:min(len(names), maxNested)] {

@@ -10,9 +10,11 @@ import (
 	"github.com/distributedcache/cache/internal/base/poison"
 )
 
-// Lend returns from as the source of a backup whose disk may hang. When ctx ends, a running export leaves from and release is called,
-// whatever the backup waits for: a snapshot keeps deleted data, and an export keeps its node from closing. Exports then fail with the
-// error of ended. done has to be called; it calls release unless that has happened.
+// Lend wraps from as the source of a backup whose target disk may hang, so that the owner of from can take it back. That matters
+// because a snapshot retains deleted data, and a running export keeps its node from closing.
+//
+// When ctx is canceled, a running export stops using from, even if its write is blocked, and release is called. Exports then fail with
+// the error that ended returns. The caller must call done, which calls release unless that has already happened.
 func Lend(ctx context.Context, from Source, release func(), ended func() error) (_ Source, done func()) {
 	s := &lentSource{from: from, ctx: ctx, ended: ended, turn: make(chan struct{}, 1)}
 	release = sync.OnceFunc(release)
@@ -29,10 +31,10 @@ type lentSource struct {
 	from  Source
 	ctx   context.Context
 	ended func() error
-	turn  chan struct{} // full while from exports, or is released
+	turn  chan struct{} // a semaphore, held while from is exporting or being released
 }
 
-// Export implements Source. It returns only when w is not in use any more.
+// Export implements Source. It returns only after the last write to w has returned.
 func (s *lentSource) Export(ctx context.Context, shard base.ShardID, w io.Writer) (StreamInfo, error) {
 	out := &leavingWriter{to: w, source: s}
 	defer out.wait()
@@ -44,12 +46,12 @@ func (s *lentSource) Export(ctx context.Context, shard base.ShardID, w io.Writer
 	return s.from.Export(ctx, shard, out)
 }
 
-// leavingWriter stops waiting for a write when the context of its source ends.
+// leavingWriter runs each write in the background, and abandons it when the context of its source is canceled.
 type leavingWriter struct {
 	to     io.Writer
 	source *lentSource
-	piece  []byte       // a copy, as the caller of Write may reuse its own
-	left   <-chan error // of the write that was left behind, or nil
+	piece  []byte       // a copy of the data, because the caller may reuse its buffer while an abandoned write still runs
+	left   <-chan error // receives the result of the abandoned write; nil if there is none
 }
 
 // Write implements io.Writer.

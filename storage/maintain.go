@@ -18,7 +18,8 @@ import (
 // diskUsage is the result of the last check of the disk, in bytes.
 type diskUsage struct {
 	free, size, reserve int64
-	// evictionShare is left out of free and reserve, so that neither deletions nor compactions plan with it.
+	// evictionShare is the space kept free to avoid a Kubernetes eviction. It is excluded from both free and reserve, so that
+	// neither deletions nor compactions count on it.
 	evictionShare int64
 }
 
@@ -39,7 +40,7 @@ func (s *Store) wakeMaintenance() {
 	}
 }
 
-// maintain watches the free space and the shape of the engine until the store
+// maintain is the maintenance goroutine. It monitors the free disk space, the engine's levels and the cache sizes until the store
 // is closed.
 func (s *Store) maintain() {
 	ticker := time.NewTicker(diskPollInterval)
@@ -49,7 +50,7 @@ func (s *Store) maintain() {
 	defer s.pace.End()
 	var asked chan struct{}
 	var applied uint64 // Store.applied before the engine was last checked
-	settled := false   // the engine does not change unless it is written to, or wakes this goroutine
+	settled := false   // true if the engine cannot change without a write or a wake-up of this goroutine
 	for {
 		s.watchDisk()
 		if now := s.applied.Load(); !settled || now != applied {
@@ -77,8 +78,7 @@ func (s *Store) maintain() {
 	}
 }
 
-// lookAgain returns after a new check of the free space, so that a task which begins right after somebody has made room is not
-// refused.
+// lookAgain waits for a new check of the free space, so that a task that starts right after space was freed is not rejected.
 func (s *Store) lookAgain(ctx context.Context) {
 	done := make(chan struct{})
 	select {
@@ -92,9 +92,8 @@ func (s *Store) lookAgain(ctx context.Context) {
 	}
 }
 
-// watchDisk refuses writes while less than the reserve is free or a write
-// waits for space. They are accepted again with a bit more than the reserve,
-// so that they do not flap.
+// watchDisk checks the free space. It makes the store reject writes while less than the reserve is free, or while a write waits for
+// space. To avoid flapping, writes resume only when an eighth more than the reserve is free.
 func (s *Store) watchDisk() {
 	s.fs.CheckMoved()
 	view := diskUsage{}
@@ -107,7 +106,7 @@ func (s *Store) watchDisk() {
 		if s.full.Load() == nil {
 			s.fillBallast(view)
 		}
-		defer s.disk.Store(&view) // once what follows from it counts
+		defer s.disk.Store(&view) // publish the view only after s.full has been updated to match it
 	case !errors.Is(err, vfs.ErrUnsupported):
 		s.cfg.Logger.Warn("free disk space unknown", "error", err)
 		fallthrough
@@ -141,7 +140,8 @@ func (s *Store) refuseWrites(err error) {
 	}
 }
 
-// evictionPercent is the higher of a kubelet's default thresholds for free space. Below it, pods are evicted and their emptyDir is deleted.
+// evictionPercent is the higher of a kubelet's default thresholds for free space. Below it, pods are evicted and their
+// emptyDir is deleted.
 const evictionPercent = 15
 
 // evictionShare returns the space that a transient node keeps free in addition to its default reserve.
@@ -152,6 +152,7 @@ func evictionShare(cfg Config, usage vfs.DiskUsage) int64 {
 	return int64(usage.TotalBytes / 100 * evictionPercent)
 }
 
+// reserveBytes returns the size of the disk reserve: the free space that ordinary writes may not use.
 func reserveBytes(cfg Config, usage vfs.DiskUsage) int64 {
 	switch {
 	case cfg.DiskReserveBytes < 0:
@@ -159,12 +160,13 @@ func reserveBytes(cfg Config, usage vfs.DiskUsage) int64 {
 	case cfg.DiskReserveBytes > 0:
 		return cfg.DiskReserveBytes
 	}
-	// Memtables that are full still have to be written out, on a small disk too.
+	// The reserve must hold the flushes of all full memtables, even on a small disk.
 	return int64(min(max(usage.TotalBytes/20, memTablesBeforeStall*uint64(cfg.MemTableBytes)), usage.TotalBytes/4, maxDefaultReserveBytes))
 }
 
-// watchL0 postpones compactions while L0 is thin, and makes writes wait while compactions lag behind. It reports whether the
-// engine has settled: nothing runs in it, and L0 is too shallow for a hold or a delay, which would end with time.
+// watchL0 postpones compactions while level 0 (L0) holds little data, and throttles writes while compactions are behind. It
+// reports whether the engine has settled: no flush or compaction is running, and L0 has too few sublevels for a postponement or a
+// write delay, both of which need periodic checks.
 func (s *Store) watchL0() (settled bool) {
 	if s.fence.Err() != nil {
 		s.pace.End()

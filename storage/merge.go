@@ -18,15 +18,16 @@ import (
 // MergedScan reads a range over several shards in order, page by page. Between pages it pins no files.
 // It is not for concurrent use.
 //
-// Primaries are hashed, so each shard has about its share of the next items: the scan reads that and a
-// margin, and goes back to the shards of which it was not enough. What is left over is for the next page.
+// Primaries are hashed, so each shard holds roughly an equal share of the next items. The scan reads that share plus a margin from
+// each shard, and revisits the shards for which that was not enough. Surplus items are kept for the next page.
 type MergedScan struct {
 	sn     *Snapshot
 	shards []base.ShardID
 	req    PageRequest
 	m      *merge // nil after Close
 
-	// first is the primary in which the scan starts, until all its keys are read, and firstShard holds it. See StartIn.
+	// first is the primary in which the scan starts, and firstShard is its shard. first is cleared once all its keys are read.
+	// See StartIn.
 	first      string
 	firstShard base.ShardID
 
@@ -34,8 +35,8 @@ type MergedScan struct {
 	cached bool
 }
 
-// ScanShards returns a scan over some shards. Of req, Shard does not count, MaxBytes bounds for each shard
-// what is read ahead, and MaxItems is given with each page.
+// ScanShards returns a scan over the given shards. req.Shard and req.MaxItems are ignored, because Page takes the item limit.
+// req.MaxBytes limits how much is read ahead from each shard.
 func (sn *Snapshot) ScanShards(shards []base.ShardID, req PageRequest) *MergedScan {
 	ms := &MergedScan{sn: sn, shards: shards, req: req, m: sn.s.merges.Get().(*merge)}
 	ms.cached = sn.s.scans != nil && !req.Reverse && !req.Distinct && req.SecondaryPrefix == ""
@@ -60,9 +61,9 @@ func (ms *MergedScan) Close() {
 	}
 }
 
-// Page returns at most maxItems of the next items, 0 = no limit, and whether there may be more. The slice
-// is valid until the next call or Close; the items belong to the caller. Without an error, a page is empty only if
-// nothing is left; after one, the scan is of no more use.
+// Page returns at most maxItems of the next items, and whether there may be more. A maxItems of 0 means no limit. The slice is
+// valid until the next call or Close, and the items belong to the caller. A page is empty only at the end of the scan or with an error.
+// After an error, the scan must not be continued.
 func (ms *MergedScan) Page(ctx context.Context, maxItems int) (items []base.Item, more bool, err error) {
 	m := ms.m
 	if m == nil {
@@ -166,8 +167,8 @@ func (ms *MergedScan) addMerged(ctx context.Context, sc *Scanner) (more bool, er
 	return more, nil
 }
 
-// mergeMargin is how many standard deviations are read beyond the share of the shards: an item that is
-// read too early costs a tenth of another seek.
+// mergeMargin is how many standard deviations are read beyond the expected share of the shards. Reading a surplus item costs a
+// tenth of the seek that a revisit would need.
 const mergeMargin = 1.5
 
 // read reads enough of each shard for the next page.
@@ -192,7 +193,8 @@ func (ms *MergedScan) read(ctx context.Context, sc *Scanner) error {
 	return nil
 }
 
-// readRun goes on with a shard until its last item has a rank among all that were read, if it has not.
+// readRun continues reading shard i until its last item is at position rank or later among all items read so far. It reads nothing
+// if that is already the case.
 func (ms *MergedScan) readRun(ctx context.Context, sc *Scanner, i, rank int) error {
 	m, r, maxBytes := ms.m, &ms.m.runs[i], ms.req.MaxBytes
 	full := func() bool { return maxBytes > 0 && r.bytes >= maxBytes }
@@ -247,20 +249,20 @@ func (ms *MergedScan) readRun(ctx context.Context, sc *Scanner, i, rank int) err
 	return err
 }
 
-// merge has what was read of several shards and not returned yet.
+// merge holds the records that were read from several shards and not yet returned. A run is the sequence read from one shard.
 type merge struct {
 	entries []mergeEntry
 	sorted  []sortKey   // the entries in the order of the scan
 	added   []sortKey   // the entries of the current run, in order, until sort moves them to sorted
 	pivot   []byte      // see abbreviate
 	runs    []run       // by shard
-	keys    []byte      // of the entries; apart from the values, so that comparing them stays in fast memory
-	values  []byte      // the small ones
-	moved   []int32     // see drop
-	items   []base.Item // of the last page
-	missed  []byte      // the position at which the scan cache has failed, until noteMiss
+	keys    []byte      // the keys of the entries, stored apart from the values so that comparisons stay in the CPU cache
+	values  []byte      // the values shorter than ownValueBytes
+	moved   []int32     // scratch space for drop: the new index of each entry
+	items   []base.Item // the last page
+	missed  []byte      // the position at which the scan cache missed; noteMiss clears it
 	reverse bool
-	// returned is how many of sorted were in the last page.
+	// returned is how many entries at the front of sorted were in the last page.
 	returned int
 }
 
@@ -275,23 +277,23 @@ type span struct{ off, len int }
 
 // mergeEntry is a record that was read.
 type mergeEntry struct {
-	key, value span   // in merge.keys, the physical key, and merge.values
-	own        []byte // a value of at least ownValueBytes
+	key, value span   // the engine key in merge.keys, and the value in merge.values
+	own        []byte // a separately allocated value of at least ownValueBytes, or nil
 	run        int32
 	head       Head
 }
 
-// ownValueBytes is from which size on a value is not copied again for the page.
+// ownValueBytes is the size from which a value gets its own allocation, which the page takes over without another copy.
 const ownValueBytes = 4 << 10
 
-// retainedItems is how many items of a page are cleared and kept for the next scan.
+// retainedItems is the largest capacity of merge.items that is kept for the next scan.
 const retainedItems = 2 * records.DefaultPageItems
 
-// run is how far a shard was read.
+// run records how far a shard has been read.
 type run struct {
-	last  []byte // the last physical key, empty at first
-	more  bool   // there may be records behind last
-	bytes int    // of its entries
+	last  []byte // the last engine key read, initially empty
+	more  bool   // there may be records after last
+	bytes int    // the size of the shard's entries that are still buffered
 }
 
 func (m *merge) begin(shards int, reverse bool) {
@@ -303,7 +305,7 @@ func (m *merge) begin(shards int, reverse bool) {
 	}
 }
 
-// reset keeps the memory for another scan, unless it is much.
+// reset empties the merge, and keeps its buffers for another scan unless they are large.
 func (m *merge) reset() {
 	if cap(m.keys)+cap(m.values) > records.RetainedPageBytes {
 		*m = merge{}
@@ -312,7 +314,7 @@ func (m *merge) reset() {
 	if cap(m.items) > retainedItems {
 		m.items = nil
 	}
-	clear(m.items[:cap(m.items)]) // so that no value is kept, like that of entries
+	clear(m.items[:cap(m.items)]) // let the garbage collector free the values
 	clear(m.entries)
 	m.entries, m.sorted, m.keys, m.values, m.items = m.entries[:0], m.sorted[:0], poison.Reset(m.keys), poison.Reset(m.values), m.items[:0]
 }
@@ -340,13 +342,13 @@ func (m *merge) value(e *mergeEntry) []byte {
 	return m.values[e.value.off : e.value.off+e.value.len]
 }
 
-// key returns the physical key of an entry.
+// key returns the engine key of an entry.
 func (m *merge) key(k sortKey) []byte {
 	s := m.entries[k.entry].key
 	return m.keys[s.off : s.off+s.len]
 }
 
-// before reports whether a comes before b in the scan, both physical keys of any shards. An empty a does.
+// before reports whether the engine key a comes before b in scan order, ignoring their shards. An empty a comes before every key.
 func (m *merge) before(a, b []byte) bool {
 	if len(a) == 0 {
 		return true
@@ -358,10 +360,10 @@ func (m *merge) before(a, b []byte) bool {
 // maxPivotBytes bounds the prefix that abbreviate skips.
 const maxPivotBytes = 1 << 10
 
-// abbreviate maps a physical key of any shard to a number. A key with a smaller number comes first in the scan.
+// abbreviate maps an engine key of any shard to a number. A key with a smaller number comes first in the scan.
 //
-// The keys of a page usually share a long prefix, so their first bytes would not tell them apart. The number therefore
-// says where the key departs from the pivot, which is the first key of the page, followed by the next six bytes.
+// The keys of a page usually share a long prefix, so their first bytes would not tell them apart. The number therefore encodes the
+// offset at which the key first differs from the pivot, which is the first key of the page, followed by the next six bytes.
 func (m *merge) abbreviate(key []byte) uint64 {
 	key = key[keyenc.PrefixLen:]
 	if len(m.pivot) == 0 {
@@ -373,7 +375,7 @@ func (m *merge) abbreviate(key []byte) uint64 {
 	}
 	var number [8]byte
 	if shared < len(m.pivot) && (shared == len(key) || key[shared] < m.pivot[shared]) {
-		binary.BigEndian.PutUint16(number[:], uint16(shared)) // before the pivot: the less it shares, the smaller
+		binary.BigEndian.PutUint16(number[:], uint16(shared)) // the key sorts before the pivot, and a shorter shared prefix sorts earlier
 	} else {
 		binary.BigEndian.PutUint16(number[:], ^uint16(shared))
 	}
@@ -391,7 +393,7 @@ func (m *merge) less(a, b sortKey) bool {
 
 func (m *merge) keyLess(a, b sortKey) bool { return m.before(m.key(a), m.key(b)) }
 
-// reached reports whether the entry that was added last has at least a rank among all.
+// reached reports whether the entry that was added last is at position rank or later among all entries, counting from 1.
 func (m *merge) reached(rank int) bool {
 	rank -= len(m.added)
 	return rank <= 0 || rank <= len(m.sorted) && m.less(m.sorted[rank-1], m.added[len(m.added)-1])
@@ -410,7 +412,7 @@ func (m *merge) sort() {
 	m.added = m.added[:0]
 }
 
-// search returns where an entry belongs among the first n of sorted: probably about so many before n.
+// search returns the index at which k belongs in sorted[:n]. distance is an estimate of how far before n that index is.
 func (m *merge) search(k sortKey, n, distance int) int {
 	low, high := n, n
 	for step := distance + 1; low > 0; step *= 2 {
@@ -430,8 +432,8 @@ func (m *merge) search(k sortKey, n, distance int) int {
 	return low
 }
 
-// complete returns how many of the sorted entries no other can precede, at most limit, and whether there
-// may be more.
+// complete returns how many entries at the front of sorted are final, which means that no unread record can precede them. The
+// count is at most limit, if that is positive. more is whether further items may follow.
 func (m *merge) complete(limit int) (count int, more bool) {
 	count = len(m.sorted)
 	if limit > 0 {
@@ -449,7 +451,7 @@ func (m *merge) complete(limit int) (count int, more bool) {
 	return count, more
 }
 
-// drop removes what was returned and moves the other entries together.
+// drop removes the entries that the last page returned, and compacts the buffers.
 func (m *merge) drop() {
 	if m.returned == 0 {
 		return
@@ -463,7 +465,7 @@ func (m *merge) drop() {
 	m.returned = 0
 	entries, keys, values := m.entries, m.keys, m.values
 	m.entries, m.keys, m.values, m.moved = entries[:0], keys[:0], values[:0], m.moved[:0]
-	for _, e := range entries { // each moves towards the front, if at all
+	for _, e := range entries { // copying in place is safe, because entries move only toward the front
 		m.moved = append(m.moved, int32(len(m.entries)))
 		if e.run < 0 {
 			continue
@@ -474,7 +476,7 @@ func (m *merge) drop() {
 		m.entries = append(m.entries, e)
 	}
 	clear(entries[len(m.entries):])
-	m.pivot = poison.Reset(m.pivot) // the scan has left the old one behind
+	m.pivot = poison.Reset(m.pivot) // choose a new pivot, because the scan has moved past the old one
 	for i := range m.sorted {
 		s := &m.sorted[i]
 		s.entry = m.moved[s.entry]

@@ -7,11 +7,11 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// putMeter is told the size of a record's key and value.
+// putMeter is a callback that receives the combined size of a written record's key and value.
 type putMeter = func(shard base.ShardID, primary string, bytes int)
 
-// MeterPuts has fn called for each record that is put into a batch from now on, once snapshots include it.
-// fn must not block. nil removes it.
+// MeterPuts registers fn to be called for each record that is put into a batch from now on. The call happens after the batch was
+// applied, so new snapshots include the record. fn must not block. A nil fn removes the callback.
 func (s *Store) MeterPuts(fn func(shard base.ShardID, primary string, bytes int)) {
 	if fn == nil {
 		s.meter.Store(nil)
@@ -20,7 +20,7 @@ func (s *Store) MeterPuts(fn func(shard base.ShardID, primary string, bytes int)
 	}
 }
 
-// meteredPut is a record that the meter is told of when its batch is applied.
+// meteredPut is a record that is reported to the putMeter when its batch is applied.
 type meteredPut struct {
 	shard   base.ShardID
 	primary string

@@ -10,13 +10,12 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// Offline is the data directory of a node that does not run, open for reading only:
-// nothing in it is changed, but for its lock file. It is safe for concurrent use.
+// Offline is the data directory of a stopped node, opened read-only. Nothing in it is changed except its lock file. It is safe for
+// concurrent use.
 type Offline struct{ *Snapshot }
 
-// OpenOffline opens the data directory cfg.Dir as it is. The error wraps ErrInvalid if
-// that is none, ErrInUse if a node has it open, ErrCorrupt if it is damaged. Damage
-// inside of data files shows when they are read.
+// OpenOffline opens the data directory cfg.Dir read-only. The error wraps ErrInvalid if it is not a data directory, ErrInUse if a
+// node has it open, and ErrCorrupt if it is corrupt. Corruption inside a data file is detected only when that file is read.
 func OpenOffline(cfg Config) (*Offline, error) {
 	cfg.ReadCacheBytes, cfg.OnFence = -1, nil
 	cfg = cfg.withDefaults()
@@ -52,7 +51,7 @@ func OpenOffline(cfg Config) (*Offline, error) {
 	return &Offline{sn}, nil
 }
 
-// identityOf returns what a directory is, which must be one of a node.
+// identityOf returns the identity of cfg.Dir, which must be an existing data directory.
 func identityOf(cfg Config) (Identity, error) {
 	info, err := cfg.FS.Stat(cfg.Dir)
 	switch {
@@ -70,37 +69,36 @@ func identityOf(cfg Config) (Identity, error) {
 	return id, diskio.Typed("read "+identityFile, err)
 }
 
-// Identity returns what the directory is.
+// Identity returns the identity of the directory.
 func (o *Offline) Identity() Identity { return o.s.id }
 
-// Path returns where the directory is, without symbolic links.
+// Path returns the path of the directory, with symbolic links resolved.
 func (o *Offline) Path() string { return o.s.cfg.Dir }
 
-// FS returns what the directory is on.
+// FS returns the file system of the directory.
 func (o *Offline) FS() FS { return o.s.cfg.FS }
 
-// HasShard reports whether there is anything of a shard.
+// HasShard reports whether the directory has any entry of the shard.
 func (o *Offline) HasShard(shard base.ShardID) (bool, error) { return o.s.HasShard(shard) }
 
-// ShardBytes returns about how much a shard takes on the disk.
+// ShardBytes returns the approximate size of a shard on disk.
 func (o *Offline) ShardBytes(shard base.ShardID) (int64, error) {
 	return o.s.shardBytes(shard)
 }
 
-// Close ends reading and gives the lock back.
+// Close closes the engine and unlocks the directory.
 func (o *Offline) Close() error {
 	o.s.gate.Shut()
 	o.s.fs.Release()
 	return errors.Join(o.s.closeHandles(), o.s.closeEngine(), diskio.Typed("unlock", o.s.lock.Close()))
 }
 
-// CheckSpace returns ErrNoSpace if the disk of cfg.Dir, which need not exist, has no room for
-// so many bytes beside the reserve.
+// CheckSpace returns ErrNoSpace if the disk of cfg.Dir has less than bytes free above its reserve. cfg.Dir need not exist.
 func CheckSpace(cfg Config, bytes int64) error {
 	cfg = cfg.withDefaults()
 	usage, err := cfg.FS.GetDiskUsage(existing(cfg.Dir))
 	if err != nil {
-		return nil // not known; a full disk is found when it is
+		return nil // the free space is unknown, so leave it to the writes to detect a full disk
 	}
 	if free := int64(min(usage.AvailBytes, 1<<62)) - reserveBytes(cfg, usage); free < bytes {
 		return fmt.Errorf("%w: %s has %d MiB free above its reserve, but %d MiB are needed", base.ErrNoSpace, cfg.Dir, max(free, 0)>>20, bytes>>20+1)

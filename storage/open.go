@@ -12,12 +12,13 @@ import (
 	"github.com/distributedcache/cache/storage/internal/scancache"
 )
 
-// Open opens the store in cfg.Dir and creates it if it is missing. The error
-// wraps ErrInUse if another store, in this or another process, has the
-// directory open; ErrInvalid if the directory cannot be used as asked: it has
-// a newer format, another shard count or another node id, is no directory or
-// not writable; ErrCorrupt if it is damaged; ErrNoSpace if the disk is full;
-// ErrUnavailable if the disk fails.
+// Open opens the store in cfg.Dir, and creates it if it is missing. The error wraps:
+//
+//   - ErrInUse if another store, in this or another process, has the directory open.
+//   - ErrInvalid if Dir has a newer format, a different shard count or node ID, or is not a writable directory.
+//   - ErrCorrupt if the directory is corrupt.
+//   - ErrNoSpace if the disk is full.
+//   - ErrUnavailable if the disk fails.
 func Open(cfg Config) (*Store, error) {
 	d, err := Claim(cfg)
 	if err != nil {
@@ -78,9 +79,9 @@ func newStore(cfg Config, ballast *diskio.Ballast) *Store {
 	}
 	guard := diskio.GuardConfig{
 		Fence: s.fence, WaitForSpace: true, SpaceInterval: diskPollInterval, OnWait: s.wakeMaintenance,
-		Relieve: func(mayWait bool) bool { return !mayWait && s.Relieve() }, // so that the store can open and close
+		Relieve: func(mayWait bool) bool { return !mayWait && s.Relieve() }, // use the ballast only while opening and closing
 	}
-	if cfg.Durability != Volatile { // a replica must apply what is committed, however long that takes
+	if cfg.Durability != Volatile { // no timeout for replicas, which must apply committed entries however long that takes
 		guard.ReadTimeout = readTimeout
 	}
 	s.fs = diskio.NewGuardFS(cfg.FS, guard)
@@ -96,8 +97,8 @@ func newStore(cfg Config, ballast *diskio.Ballast) *Store {
 	return s
 }
 
-// openEngine opens the engine. Without an identity there must be none yet, since the identity is
-// written last.
+// openEngine opens the engine. fresh is true if the directory has no identity, and requires that the engine holds no data yet.
+// The identity is written as the last step of creating a directory.
 func (s *Store) openEngine(fresh bool) (err error) {
 	opts := engineOptions(s.cfg, s.cache)
 	opts.MemTableSize = uint64(s.MemTableBytes())
@@ -113,8 +114,8 @@ func (s *Store) openEngine(fresh bool) (err error) {
 	return nil
 }
 
-// renewLog makes a new engine begin its second log. The first one has an older format, in which
-// corruption looks like a torn end; see diskio.CheckLogs.
+// renewLog makes a new engine start its second log. The first log has an older format, in which corruption cannot be told from a
+// write torn by a crash (see diskio.CheckLogs).
 func (s *Store) renewLog() error {
 	if s.cfg.Durability == Volatile {
 		return nil
@@ -126,7 +127,7 @@ func (s *Store) writeIdentity() error {
 	return diskio.Typed("write "+identityFile, writeIdentity(s.fs, s.cfg.Dir, s.id))
 }
 
-// start starts what runs as long as the store is open.
+// start creates the caches, and starts the goroutines that run until the store is closed.
 func (s *Store) start() {
 	if s.cfg.ReadCacheBytes > 0 {
 		s.reads = readcache.New(s.cfg.ReadCacheBytes)
@@ -153,7 +154,7 @@ func (s *Store) notifyFence() {
 	}
 }
 
-// closeEngine closes what open opened, in the order that needs.
+// closeEngine closes the engine, and then the block cache and the seal, which the engine uses.
 func (s *Store) closeEngine() (err error) {
 	if s.db != nil {
 		err = s.closeDB()

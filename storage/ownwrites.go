@@ -30,7 +30,7 @@ type ownWrites struct {
 	ranges  []deletedRange
 }
 
-// deletedRange is a range that was deleted when the batch had so many writes.
+// deletedRange is a range deletion. writes is the number of single-key writes that precede it in the batch.
 type deletedRange struct {
 	start, end []byte
 	writes     int
@@ -40,7 +40,7 @@ type deletedRange struct {
 type ownWrite struct {
 	keyOff, keyLen     int32
 	valueOff, valueLen int32
-	older              int32 // 1 + the previous write with that hash; 0 = none
+	older              int32 // 1 + the index of the previous write with the same hash; 0 if there is none
 	deleted            bool
 }
 
@@ -100,7 +100,7 @@ func (o *ownWrites) Find(repr, key []byte) ([]byte, writeState) {
 	return nil, keyUntouched
 }
 
-// inRange reports whether a range with the key was deleted after the first so many writes.
+// inRange reports whether key is covered by a range deletion that comes after the given number of single-key writes.
 func (o *ownWrites) inRange(key []byte, writes int) bool {
 	return slices.ContainsFunc(o.ranges, func(r deletedRange) bool {
 		return r.writes >= writes && bytes.Compare(r.start, key) <= 0 && bytes.Compare(key, r.end) < 0

@@ -11,49 +11,50 @@ import (
 )
 
 const (
-	// compactSublevels is how many sublevels of L0 make the engine compact it. Each time it rewrites what lies below, up to 20 MB,
-	// and a store without a log flushes small memtables whenever a replica goes. More would slow reads down.
+	// compactSublevels is the number of sublevels at which the engine compacts its level 0 (L0). A lower number would cause more
+	// I/O: each compaction rewrites up to 20 MB of the level below, and a store without a log flushes a small memtable whenever a
+	// replica is removed. A higher number would slow reads down.
 	compactSublevels = 4
-	// stallSublevels is how many sublevels of L0 may be due before writes wait, since every read looks into each of them.
-	// They go on once there are resumeSublevels.
+	// Writes stall when stallSublevels are due for compaction, because every read must search each sublevel. They resume at
+	// resumeSublevels.
 	stallSublevels, resumeSublevels = 40, 38
-	// l0SlowFrom is how many may be due before writes are slowed down. With l0Balance of them writes are as fast as
-	// compactions, and for each l0Doubles less or more twice or half as fast.
+	// Writes are throttled when more than l0SlowFrom sublevels are due. At l0Balance sublevels, they may be as fast as
+	// compactions. The allowed rate halves with each l0Doubles sublevels above that, and doubles with each l0Doubles below.
 	l0SlowFrom, l0Balance, l0Doubles = 8, 14, 4
-	// smallFlush is the part of a memtable that a flush has at least to count as a sublevel. A replica flushes before its
-	// memtable is full, and small files are soon compacted.
+	// A flush counts as a whole sublevel only if it holds 1/smallFlush of a memtable. A replica flushes before its memtable is
+	// full, and small files are quick to compact.
 	smallFlush = 4
-	// slowestFillTime is how long it may take to write a memtable. With it there are minutes until stallSublevels.
+	// slowestFillTime sets the minimum write rate: one memtable in this time. At that rate, reaching stallSublevels takes minutes.
 	slowestFillTime = 20 * time.Second
-	// The speed of compactions is that of the last paceWindow in which there was much to do. One does little for a while, and then
-	// much at once, so it counts after paceKnown.
+	// The speed of compactions is averaged over the last paceWindow in which they had a backlog. Their progress comes in bursts,
+	// so the measurement is used only once it covers paceKnown.
 	paceWindow, paceKnown = 10 * time.Second, time.Second
-	// A batch waits for minPause at least, since timers are not more exact; smaller pauses add up. maxPause keeps a large
-	// batch from holding up others for long.
+	// A batch pauses for at least minPause, because timers are not more precise. Shorter pauses accumulate until they reach it.
+	// maxPause keeps a large batch from delaying others for long.
 	minPause, maxPause = 2 * time.Millisecond, time.Second
 )
 
-// pace slows writes down while compactions lag behind, and stops them if that does not help. At full speed writes would fill L0, and
-// then stop until most of it is compacted. That takes longer the more data there are, and all replicas of a shard would stop at about
-// the same time. The engine could stop them itself, but would not let go of the writers when the store is fenced or closed.
+// pace throttles writes while compactions are behind, and stalls them if that is not enough. Unthrottled writes would fill L0, and
+// then stall until most of it is compacted. That takes longer the more data there is, and all replicas of a shard would stall at about
+// the same time. The engine has its own stall, but would not release the writers when the store is fenced or closed.
 type pace struct {
-	delay atomic.Int64 // of each KiB, in ns; 0: writes are not slowed down
-	owed  atomic.Int64 // pauses that were too short to be made, in ns
+	delay atomic.Int64 // the pause per KiB written, in ns; 0 if writes are not throttled
+	owed  atomic.Int64 // accumulated pauses that were too short to take, in ns
 
-	stall  atomic.Pointer[chan struct{}] // set while writes wait, closed when they go on
+	stall  atomic.Pointer[chan struct{}] // not nil while writes are stalled; closed when they resume
 	stalls atomic.Int64
 
-	// The goroutine that calls Adapt has the rest.
+	// Only the goroutine that calls Adapt uses the fields below.
 	depth     depth
 	rested    int32         // see restedSublevels
-	at        time.Time     // of the last measurement; zero: compactions had little to do
-	compacted int64         // bytes that had left L0
-	speed     float64       // at which they do, in bytes a second
+	at        time.Time     // when the speed was last measured; zero if compactions had no backlog
+	compacted int64         // the total bytes that had been compacted out of L0 at that time
+	speed     float64       // the rate at which bytes leave L0, per second
 	measured  time.Duration // for how long the speed was measured, up to paceWindow
 }
 
-// Adapt looks at the state of L0, and reports whether writes begin to wait. held is how many of its sublevels were left
-// uncompacted on purpose.
+// Adapt updates the throttle from the state of L0, and reports whether a write stall has just begun. held is the number of
+// sublevels that were deliberately left uncompacted.
 func (p *pace) Adapt(now time.Time, db *pebble.DB, l0 *pebble.LevelMetrics, held int32, memTableBytes int64) (stalls bool) {
 	due := p.depth.due(db, l0)
 	p.delay.Store(p.delayAt(now, l0, due-float64(held), memTableBytes))
@@ -69,8 +70,8 @@ func (p *pace) Adapt(now time.Time, db *pebble.DB, l0 *pebble.LevelMetrics, held
 	return false
 }
 
-// compactionSlack returns the share of their rests that compactions may take. It falls from 1, when a compaction of L0 becomes due,
-// to 0 before writes would be slowed down. Small flushes count for less than a sublevel.
+// compactionSlack returns the fraction of their full pauses that compactions may take (see diskio.TablePace). It falls from 1, when
+// a compaction of L0 becomes due, to 0, when writes would be throttled. A small flush counts as less than a sublevel.
 func compactionSlack(l0 *pebble.LevelMetrics, memTableBytes int64) float64 {
 	if l0.Sublevels >= holdSublevels {
 		return 0
@@ -79,8 +80,8 @@ func compactionSlack(l0 *pebble.LevelMetrics, memTableBytes int64) float64 {
 	return (l0SlowFrom - depth) / (l0SlowFrom - compactSublevels)
 }
 
-// restedSublevels returns how many sublevels L0 has gained while compactions rested. They are no sign of overload, and the speed
-// that is measured meanwhile is too low. restedLately says that a compaction has rested within paceWindow.
+// restedSublevels returns how many sublevels L0 has gained while compactions were deliberately pausing. These do not indicate
+// overload, and the speed measured during pauses is too low. restedLately is whether a compaction has paused within paceWindow.
 func (p *pace) restedSublevels(sublevels int32, slack float64, restedLately bool) int32 {
 	gained := max(sublevels-compactSublevels, compactSublevels)
 	switch {
@@ -94,21 +95,21 @@ func (p *pace) restedSublevels(sublevels int32, slack float64, restedLately bool
 	return p.rested
 }
 
-// End has writes go on that wait.
+// End ends a stall, so that waiting writes resume.
 func (p *pace) End() {
 	if over := p.stall.Swap(nil); over != nil {
 		close(*over)
 	}
 }
 
-// Stalls returns how often writes had to wait.
+// Stalls returns the number of write stalls so far.
 func (p *pace) Stalls() int64 { return p.stalls.Load() }
 
-// Stalled reports whether writes wait.
+// Stalled reports whether writes are stalled.
 func (p *pace) Stalled() bool { return p.stall.Load() != nil }
 
-// Wait lets compactions keep up with a batch of this size, which is about to be applied. It returns early when the store is closing or
-// has failed.
+// Wait delays a batch of the given size before it is applied, so that compactions can keep up. It returns early when the store is
+// closing or has failed.
 func (p *pace) Wait(bytes int, closing, failed <-chan struct{}, syncs *diskio.Syncs) {
 	if pause := p.pause(bytes); pause > 0 {
 		syncs.SlowDown(func() { diskio.Pause(pause, closing, failed) })
@@ -123,7 +124,7 @@ func (p *pace) Wait(bytes int, closing, failed <-chan struct{}, syncs *diskio.Sy
 	}
 }
 
-// delayAt returns the delay at a state of L0, of which so many sublevels are due.
+// delayAt returns the pause per KiB written, in ns. due is the number of sublevels of L0 that are due for compaction.
 func (p *pace) delayAt(now time.Time, l0 *pebble.LevelMetrics, due float64, memTableBytes int64) int64 {
 	full := min(due, smallFlush*float64(l0.TablesSize)/float64(memTableBytes))
 	if full <= l0SlowFrom/2 {
@@ -138,7 +139,7 @@ func (p *pace) delayAt(now time.Time, l0 *pebble.LevelMetrics, due float64, memT
 	return int64(float64(time.Second) * (1 << 10) / allowed)
 }
 
-// measure takes in how much has left L0 until now.
+// measure updates the average speed of compactions. compacted is the total bytes that have left L0 so far.
 func (p *pace) measure(now time.Time, compacted int64) {
 	if passed := now.Sub(p.at); !p.at.IsZero() && passed > 0 {
 		p.measured = min(p.measured+passed, max(paceWindow, passed))

@@ -13,15 +13,15 @@ import (
 
 // Inspection is a view of a data directory that a node may have open. It takes no lock and changes nothing.
 type Inspection struct {
-	// Identity is what the directory is, if Found.
+	// Identity is the identity of the directory. It is valid only if Found is true.
 	Identity Identity
 	Found    bool
 
 	cfg Config
 }
 
-// Inspect makes the checks of Claim and Open that need only the names of the files and the identity. The result is valid even
-// with an error.
+// Inspect performs those checks of Claim and Open that need only the file names and the identity. It returns a usable Inspection
+// even with an error.
 func Inspect(cfg Config) (*Inspection, error) {
 	in := &Inspection{cfg: cfg.withDefaults()}
 	in.cfg.FS = diskio.ReadOnly(in.cfg.FS)
@@ -33,14 +33,14 @@ func Inspect(cfg Config) (*Inspection, error) {
 		return in, errors.Join(checkPath(in.cfg.FS, cfg.Dir), checkWhole(in.cfg.FS, cfg.Dir))
 	}
 	if err != nil {
-		in.Found = errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrInvalid) // damaged, or of a later release
+		in.Found = errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrInvalid) // the identity exists, but is corrupt or from a later release
 		return in, diskio.Typed("read "+identityFile, err)
 	}
 	in.Identity, in.Found = id, true
 	return in, errors.Join(id.Fits(cfg.NodeID, cfg.Shards), checkWhole(in.cfg.FS, cfg.Dir))
 }
 
-// CheckAlone returns the error of opening the directory without a cluster.
+// CheckAlone returns the error that opening the directory as a standalone node would cause, or nil.
 func (in *Inspection) CheckAlone() error {
 	if in.Identity.ClusterID != "" {
 		return errNeedsCluster(in.Identity)
@@ -52,8 +52,8 @@ func errNeedsCluster(id Identity) error {
 	return fmt.Errorf("%w: the data directory belongs to a node of cluster %s; open it with the cluster options", base.ErrInvalid, id.ClusterID)
 }
 
-// Unlock has the master key unwrap the data keys of the directory, or wrap a first one if it is about to be encrypted. It returns
-// the small files of the directory, for reading.
+// Unlock tests the master key. It unwraps the directory's data keys, or wraps a trial key if the directory is about to be
+// encrypted. It returns read-only access to the directory's small files.
 func (in *Inspection) Unlock(ctx context.Context) (Files, error) {
 	cfg := in.cfg
 	cfg.Keys = cryptfs.Bind(ctx, cfg.Keys)

@@ -14,27 +14,28 @@ import (
 )
 
 const (
-	// reclaimPauseFactor is the pause between two attempts, as a multiple of how long the last one
-	// took, and minReclaimPause the least.
+	// reclaimPauseFactor is the pause between two attempts to free space, as a multiple of the duration of the last attempt. The
+	// pause is at least minReclaimPause.
 	reclaimPauseFactor = 3
 	minReclaimPause    = 500 * time.Millisecond
-	// minGarbageShare is which part of the reserve, one in so many bytes, must be gained.
+	// A full disk is compacted only if the estimated garbage exceeds 1/minGarbageShare of the reserve.
 	minGarbageShare = 8
-	// snapshotPatience is how long a full disk waits for snapshots to be closed, as that of a backup.
+	// snapshotPatience limits how long a compaction to free space waits for older snapshots, such as that of a backup, to be closed.
 	snapshotPatience = 10 * time.Minute
 )
 
-// reclaim makes room while writes are refused for want of space. What was deleted gives its
-// space back only when it meets what deletes it in a compaction, and few deletes of large
-// values would not make the engine write out a memtable, let alone compact. A deleted range is
-// written out soon in any case: only then does the engine drop the files that it covers. While the disk has room, reclaim
-// also does the maintenance that a store without writes would otherwise never get; see garbage.go.
+// reclaim is the goroutine that frees disk space while writes are rejected for lack of it. Deleted data frees its space only when
+// a compaction merges it with its tombstone. A few deletes of large values would not make the engine flush a memtable,
+// let alone compact.
+//
+// While the disk has room, reclaim flushes range deletions soon, because only then does the engine drop the files that they cover. It
+// also collects the garbage that a store without writes would otherwise keep (see garbage.go).
 func (s *Store) reclaim() {
 	ctx, cancel := s.untilUnusable(context.Background())
 	defer cancel()
 	pause := time.NewTimer(0)
 	defer pause.Stop()
-	var flushed time.Time // for a deleted range
+	var flushed time.Time // when a range deletion was last flushed
 	var older olderSnapshots
 	garbage := collector{checked: time.Now()}
 	for {
@@ -49,7 +50,7 @@ func (s *Store) reclaim() {
 				s.cfg.Logger.Warn("free space on a full disk", "error", err)
 			}
 		} else {
-			older = olderSnapshots{} // when the disk is full again, others matter
+			older = olderSnapshots{} // the next full disk starts with a new set of snapshots
 			if time.Since(flushed) >= rotateInterval && s.rangeDeleted.Swap(false) {
 				_, flushed = s.Flush(ctx), time.Now() // a failure trips the fence
 			}
@@ -62,14 +63,14 @@ func (s *Store) reclaim() {
 	}
 }
 
-// olderSnapshots are those that may see what was deleted before a flush. A compaction beside them would move the deletes into the last
-// level together with their values, and few deletes do not have that level rewritten.
+// olderSnapshots are the open snapshots that may still see deleted data. A compaction should wait for them. Otherwise it would move
+// both the deleted values and their tombstones into the last level, which a few tombstones do not cause to be rewritten again.
 type olderSnapshots struct {
 	open  []handle
 	since time.Time
 }
 
-// note notes the snapshots that are open and have not seen so many deletions, unless earlier ones are still waited for.
+// note records the open snapshots that predate the given value of Store.deletions. It does nothing while earlier ones are recorded.
 func (o *olderSnapshots) note(all *handles, deletions uint64) {
 	if len(o.open) > 0 {
 		return
@@ -84,7 +85,7 @@ func (o *olderSnapshots) note(all *handles, deletions uint64) {
 	}
 }
 
-// over reports whether the noted snapshots are closed, or were waited for long enough.
+// over reports whether the wait is over: all recorded snapshots are closed, or the timeout has passed.
 func (o *olderSnapshots) over(all *handles) bool {
 	all.Lock()
 	defer all.Unlock()
@@ -95,8 +96,8 @@ func (o *olderSnapshots) over(all *handles) bool {
 	return len(o.open) == 0
 }
 
-// freeSpace compacts the shards if that gains much. A compaction has its input and its output
-// on the disk for a while, so a shard that the free space has no room for is compacted in pieces.
+// freeSpace compacts the shards if that would free enough space. A compaction needs room for both its input and its output, so a
+// shard that is too large for the free space is compacted in pieces.
 func (s *Store) freeSpace(ctx context.Context, disk *diskUsage, older *olderSnapshots) error {
 	older.note(&s.open, s.deletions.Load())
 	if err := s.Flush(ctx); err != nil || !older.over(&s.open) || s.fs.Backoff.Holds() || s.garbage() <= disk.reserve/minGarbageShare {
@@ -124,7 +125,7 @@ func (s *Store) compactIfFits(ctx context.Context, span pebble.KeyRange, disk *d
 	return true, s.compactSpan(ctx, span)
 }
 
-// compactPieces compacts the parts of a span that have deletes, until writes are accepted again.
+// compactPieces compacts the parts of a span that contain deletes, until writes are accepted again.
 func (s *Store) compactPieces(ctx context.Context, span pebble.KeyRange, disk *diskUsage) error {
 	if !s.hasRoomForL0(disk) {
 		return nil
@@ -136,8 +137,8 @@ func (s *Store) compactPieces(ctx context.Context, span pebble.KeyRange, disk *d
 	return err
 }
 
-// hasRoomForL0 reports whether the free space holds L0 and the level below, which a compaction of the smallest piece may
-// rewrite. A compaction without that room would fill the disk, and fail.
+// hasRoomForL0 reports whether the free space could hold a copy of L0 and the level below it, both of which even the smallest
+// compaction may rewrite. Without that room, a compaction would fill the disk and fail.
 func (s *Store) hasRoomForL0(disk *diskUsage) bool {
 	if s.enter() != nil {
 		return false
@@ -147,7 +148,8 @@ func (s *Store) hasRoomForL0(disk *diskUsage) bool {
 	return disk.free >= m.Levels[0].AggregateSize()+2*baseBytes(s.cfg.MemTableBytes)
 }
 
-// piecesWithDeletes cuts a span where the files of the last level begin, and returns the pieces that files with deletes overlap.
+// piecesWithDeletes splits a span at the file boundaries of the last level. It returns the pieces that overlap a file with deletes
+// in a higher level.
 func (s *Store) piecesWithDeletes(span pebble.KeyRange) (pieces []pebble.KeyRange, err error) {
 	levels, err := s.tables(pebble.WithKeyRangeFilter(span.Start, span.End))
 	if err != nil {
@@ -168,7 +170,7 @@ func (s *Store) piecesWithDeletes(span pebble.KeyRange) (pieces []pebble.KeyRang
 	}), nil
 }
 
-// shardBytes estimates what the data files hold of a shard.
+// shardBytes estimates the size of a shard in the data files.
 func (s *Store) shardBytes(shard base.ShardID) (int64, error) { return s.spanBytes(spanOf(shard)) }
 
 func (s *Store) spanBytes(span pebble.KeyRange) (size int64, err error) {
@@ -181,8 +183,8 @@ func (s *Store) spanBytes(span pebble.KeyRange) (size int64, err error) {
 	return int64(n), s.ioError("estimate the size of a shard", err)
 }
 
-// garbage estimates what a compaction of everything would gain: what deletes cover, and all
-// that may have older versions below.
+// garbage estimates how many bytes a full compaction would free. It counts the data that deletes cover, and the size of all levels
+// but the last, whose keys may have older versions below.
 func (s *Store) garbage() int64 {
 	if s.enter() != nil {
 		return 0

@@ -12,10 +12,9 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// KeepReserve returns from as the source of a backup into dir that does not use up the
-// reserve of this store's disk: if dir is on the same disk, the export ends with ErrNoSpace
-// when there is no more than the reserve. A backup elsewhere is not bounded; a full
-// disk is a good reason for one.
+// KeepReserve wraps from, the source of a backup into dir, so that the backup cannot use up this store's disk reserve. If dir is on
+// the same disk, the export fails with ErrNoSpace when the free space falls to the reserve. A backup to another disk is not
+// restricted, because a full disk is a good reason to take one.
 func (s *Store) KeepReserve(from Source, dir string) Source {
 	if !diskio.SameDisk(s.cfg.Dir, existing(dir)) {
 		return from
@@ -23,7 +22,7 @@ func (s *Store) KeepReserve(from Source, dir string) Source {
 	return reservedSource{from, s}
 }
 
-// existing returns dir, or the nearest directory above that exists.
+// existing returns dir if it exists, and otherwise its nearest existing ancestor.
 func existing(dir string) string {
 	dir = filepath.Clean(dir)
 	for {

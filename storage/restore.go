@@ -13,17 +13,13 @@ import (
 	"github.com/distributedcache/cache/storage/internal/archive"
 )
 
-// RestoreBackup makes a new data directory, cfg.Dir, out of the backup in
-// dir. cfg.Dir must be missing or empty. It checks the backup as VerifyBackup
-// does while it reads it. The directory gets its identity last, so it opens
-// only if all of it was restored: after an error everything is removed again,
-// and after an interruption the directory is refused by Open until it is
-// removed.
+// RestoreBackup creates a new data directory, cfg.Dir, from the backup in dir. cfg.Dir must be missing or empty. While it reads the
+// backup, it checks it as VerifyBackup does. The identity is written last, so the directory opens only if the restore was complete.
+// After an error, everything is removed. After a crash, Open rejects the directory until it is removed.
 //
-// The shard count is that of the backup; cfg.Shards must be 0 or the same.
-// The node id is cfg.NodeID or that of the backup. The restored directory
-// belongs to no cluster. finish, if there is one, makes a store out of what was in the
-// backup before anybody can open it; it must not keep the store. progress may be nil.
+// The shard count is that of the backup, and cfg.Shards must be 0 or the same. The node ID is cfg.NodeID, or else that of the backup.
+// The restored directory belongs to no cluster. finish, if not nil, can modify the restored store before anything else can open it,
+// and must not retain the store. progress may be nil.
 func RestoreBackup(ctx context.Context, dir string, cfg Config, finish func(*Store) error, progress func(base.Progress)) error {
 	a, err := openToRestore(ctx, dir, cfg)
 	if err != nil {
@@ -44,8 +40,9 @@ func RestoreBackup(ctx context.Context, dir string, cfg Config, finish func(*Sto
 	})
 }
 
-// ConvertBackup is RestoreBackup into any number of shards, cfg.Shards: convert fills the new store from a temporary one that has the
-// backup, and keeps neither. That one is inside of cfg.Dir, which may be the root of the only volume that is fit for the data.
+// ConvertBackup is like RestoreBackup, for a different shard count, cfg.Shards. It restores the backup into a temporary store, from
+// which convert fills the new store. convert must not retain either store. The temporary store is inside cfg.Dir, because that may be
+// the root of the only volume suitable for the data.
 func ConvertBackup(ctx context.Context, dir string, cfg Config, convert func(from, into *Store) error) error {
 	a, err := openToRestore(ctx, dir, cfg)
 	if err != nil {
@@ -76,7 +73,7 @@ func Convert(cfg Config, node string, shards int, fill func(temporary, into *Sto
 	})
 }
 
-// openToRestore opens a backup, if the configuration of its target is valid.
+// openToRestore validates cfg, the configuration of the new directory, and opens the backup in dir.
 func openToRestore(ctx context.Context, dir string, cfg Config) (*archive.Archive, error) {
 	if cfg.Dir == "" {
 		return nil, fmt.Errorf("%w: a restore requires a data directory", base.ErrInvalid)
@@ -93,12 +90,10 @@ func openToRestore(ctx context.Context, dir string, cfg Config) (*archive.Archiv
 	return a, err
 }
 
-// Build makes a new data directory, cfg.Dir, which must be missing or empty, of a node by
-// itself, and has fill put into the store what it is to have. fill must not keep the
-// store. The directory gets its identity last: after an error everything is removed again,
-// and after an interruption Open refuses the directory until it is removed. The node id is
-// cfg.NodeID, or node if that is empty. The directory has the format of 0.2.0,
-// unless fill calls MarkFormat.
+// Build creates a new standalone data directory, cfg.Dir, which must be missing or empty, and calls fill to write its contents. fill
+// must not retain the store. The identity is written last. After an error, everything is removed, and after a crash, Open rejects the
+// directory until it is removed. The node ID is cfg.NodeID, or node if that is empty. The directory has the format of 0.2.0, unless
+// fill calls MarkFormat.
 func Build(cfg Config, node string, shards int, fill func(*Store) error) error {
 	t, err := newRestoreTarget(cfg, node, shards)
 	if err != nil {
@@ -111,7 +106,7 @@ func Build(cfg Config, node string, shards int, fill func(*Store) error) error {
 	return t.lock.Close()
 }
 
-// restoreTarget is a data directory while it is made.
+// restoreTarget is a data directory that is being built.
 type restoreTarget struct {
 	cfg     Config
 	created bool // the directory did not exist
@@ -119,8 +114,8 @@ type restoreTarget struct {
 	id      Identity
 }
 
-// newRestoreTarget makes or checks the directory, locks it and marks it as
-// unfinished.
+// newRestoreTarget creates the directory or checks that it is empty, and locks it. It then marks the directory as unfinished, with
+// a placeholder in the identity file.
 func newRestoreTarget(cfg Config, node string, shards int) (*restoreTarget, error) {
 	cfg.ReadCacheBytes = -1
 	cfg.OnFence = nil
@@ -136,8 +131,8 @@ func newRestoreTarget(cfg Config, node string, shards int) (*restoreTarget, erro
 	if t.cfg.Dir, err = diskio.Locate(cfg.FS, cfg.Dir); err != nil {
 		return nil, err
 	}
-	// Look before the lock, so as to leave no lock file in a directory that
-	// is none of ours, and again when nobody else can begin to fill it.
+	// Check before locking, to avoid leaving a lock file in an unrelated directory. Check again under the lock, when no other
+	// process can start to fill it.
 	if err := t.checkEmpty(); err != nil {
 		return nil, err
 	}
@@ -148,7 +143,7 @@ func newRestoreTarget(cfg Config, node string, shards int) (*restoreTarget, erro
 		_ = t.lock.Close()
 		return nil, err
 	}
-	// The mark gets its name first and its contents then: even an empty one keeps the directory from being opened.
+	// The placeholder need not be written atomically, because even an empty identity file keeps the directory from being opened.
 	err = diskio.WriteFile(cfg.FS, t.path(identityFile), []byte(unfinishedIdentity))
 	if err == nil {
 		err = diskio.SyncDir(cfg.FS, t.cfg.Dir)
@@ -171,7 +166,7 @@ func (t *restoreTarget) checkEmpty() error {
 		return diskio.Typed("restore", err)
 	}
 	for _, name := range names {
-		if !diskio.IsOfVolume(name) && name != diskio.LockFile { // an attempt before may have left its lock file
+		if !diskio.IsOfVolume(name) && name != diskio.LockFile { // an earlier attempt may have left its lock file
 			return fmt.Errorf("%w: a restore requires a new or empty directory, but %s contains %.80q", base.ErrInvalid, t.cfg.Dir, name)
 		}
 	}
@@ -180,7 +175,7 @@ func (t *restoreTarget) checkEmpty() error {
 
 func (t *restoreTarget) path(name string) string { return t.cfg.FS.PathJoin(t.cfg.Dir, name) }
 
-// build fills the directory and gives it its identity.
+// build fills the directory, and then writes its identity.
 func (t *restoreTarget) build(fill func(*Store) error) error {
 	s, err := t.open()
 	if err != nil {
@@ -194,7 +189,7 @@ func (t *restoreTarget) build(fill func(*Store) error) error {
 	if err != nil {
 		return err
 	}
-	// Without a copy, which could take the place of the mark. The next start makes one.
+	// Write no second copy, because Open could use it while the placeholder is still in place. The next start creates the copy.
 	return diskio.Typed("restore", diskio.ReplaceFile(t.cfg.FS, t.path(identityFile), t.id.Encode()))
 }
 
@@ -202,7 +197,7 @@ func (t *restoreTarget) build(fill func(*Store) error) error {
 func (t *restoreTarget) open() (*Store, error) {
 	s := newStore(t.cfg, new(diskio.Ballast))
 	s.id = t.id
-	s.lock, s.fs.Dir = new(diskio.DirLock), t.lock // the target releases it
+	s.lock, s.fs.Dir = new(diskio.DirLock), t.lock // a dummy lock for the store to close, because the restoreTarget releases the real one
 	s.cache = newBlockCache(t.cfg)
 	if err := s.openEngine(true); err != nil {
 		s.fs.Release()
@@ -212,13 +207,13 @@ func (t *restoreTarget) open() (*Store, error) {
 	return s, nil
 }
 
-// remove removes what a failed restore made. The mark goes last, so that an
-// interruption leaves no directory that opens.
+// remove deletes the files of a failed restore. It deletes the placeholder identity last, so that an interruption cannot leave a
+// directory that opens.
 func (t *restoreTarget) remove() {
 	defer func() { _ = t.lock.Close() }()
 	fsys := t.cfg.FS
 	if t.lock.Moved() != nil || fsys.RemoveAll(t.path(engineDir)) != nil {
-		return // the mark stays
+		return // keep the placeholder identity
 	}
 	names, _ := fsys.List(t.cfg.Dir)
 	for _, name := range names {
@@ -233,8 +228,8 @@ func (t *restoreTarget) remove() {
 	}
 }
 
-// importBackup imports every file of a backup. It reads to the end even of a
-// damaged one, so that the error names all that is wrong.
+// importBackup imports every file of a backup. After a corrupt file, it still verifies the remaining ones, so that the error lists
+// all faults.
 func (s *Store) importBackup(ctx context.Context, a *archive.Archive, progress func(base.Progress)) error {
 	m := a.Manifest()
 	if err := s.MarkFormat(Identity{Format: m.DataFormat}.ClusterFormat()); err != nil {
@@ -245,7 +240,7 @@ func (s *Store) importBackup(ctx context.Context, a *archive.Archive, progress f
 		total += f.Bytes
 	}
 	report := newReport(stageRestore, int64(len(m.Files)), total, progress)
-	var fault error // of the new directory; says nothing about the backup
+	var fault error // a failure of the new directory, not of the backup
 	sound := true
 	err := a.Verify(ctx, func(f archive.File, r io.Reader) error {
 		if !sound {
@@ -270,5 +265,5 @@ func (s *Store) importBackup(ctx context.Context, a *archive.Archive, progress f
 	return err
 }
 
-// errStopped ends the reading of a backup.
+// errStopped tells the verification of a backup that the import has failed for another reason.
 var errStopped = errors.New("stopped")

@@ -8,15 +8,14 @@ import (
 	"github.com/distributedcache/cache/storage/internal/records"
 )
 
-// Scanner reads pages of records from a snapshot, of any shards in any order.
-// It is not for concurrent use. It pins data files and memtables: close it
-// soon, and use a new one for the next burst of pages.
+// Scanner reads pages of records from a snapshot, from any shards in any order. It is not safe for concurrent use. It pins data
+// files and memtables, so close it promptly, and use a new one for the next series of pages.
 type Scanner struct {
 	sn *Snapshot
 	it *iterator // nil until the first page
 	// page is taken from the store's pool with the iterator.
 	page *records.Page
-	// sizes collects the lengths of values, see Snapshot.PageSizes; usually nil.
+	// sizes, if not nil, collects the lengths of the values (see Snapshot.PageSizes).
 	sizes *[]int
 }
 
@@ -25,7 +24,7 @@ func (sn *Snapshot) Scan() *Scanner { return &Scanner{sn: sn} }
 
 // Close releases the scanner. It is idempotent.
 func (sc *Scanner) Close() error {
-	if sc.it == nil { // as when the scan cache had the page
+	if sc.it == nil { // no iterator was needed, for example because the scan cache had the page
 		sc.returnBuilder()
 		return nil
 	}
@@ -52,10 +51,9 @@ func (sc *Scanner) closeHandle() error {
 	return sc.it.Close()
 }
 
-// Page appends the next items of a shard to dst, in key order or its reverse,
-// and reports whether there are more in the range. The items belong to the
-// caller. After an error, the items appended so far are returned with it. It ends
-// with ErrUnavailable soon after ctx does, also among deleted or expired keys.
+// Page appends the next items of a shard to dst, in ascending or descending key order, and reports whether the range has more. The
+// items belong to the caller. With an error, it returns the items appended so far. It fails with ErrUnavailable soon after ctx is
+// canceled, even while it is skipping deleted or expired keys.
 func (sc *Scanner) Page(ctx context.Context, dst []base.Item, req PageRequest) (items []base.Item, more bool, err error) {
 	s := sc.sn.s
 	if err := s.enter(); err != nil {
@@ -80,7 +78,8 @@ func (sc *Scanner) Page(ctx context.Context, dst []base.Item, req PageRequest) (
 	return items, more, err
 }
 
-// probeRuns turns the runs of deleted keys that the last page has passed into gaps. That at most doubles the cost of this page.
+// probeRuns records the runs of deleted keys that the last page has passed in the gap index, so that later scans can skip them.
+// That at most doubles the cost of this page.
 func (sc *Scanner) probeRuns(ctx context.Context) {
 	if sc.it == nil {
 		return
@@ -93,6 +92,7 @@ func (sc *Scanner) probeRuns(ctx context.Context) {
 	sc.it.runs = nil
 }
 
+// builder returns the buffer in which pages are built. It takes one from the pool on first use.
 func (sc *Scanner) builder() *records.Page {
 	if sc.page == nil {
 		sc.page = sc.sn.s.pages.Get().(*records.Page)
@@ -100,8 +100,8 @@ func (sc *Scanner) builder() *records.Page {
 	return sc.page
 }
 
-// seek confines the iterator to the bounds. One iterator serves all pages:
-// making one costs more than reading a hundred small items.
+// seek sets the bounds of the iterator, and creates the iterator on first use. One iterator serves all pages, because creating one
+// costs more than reading a hundred small items.
 func (sc *Scanner) seek(lower, upper []byte) error {
 	if sc.it != nil {
 		sc.it.SetBounds(lower, upper)
@@ -139,7 +139,7 @@ func (sc *Scanner) fill(ctx context.Context, req PageRequest) (more bool, err er
 	return false, nil
 }
 
-// first moves to the first record within the bounds that a request wants.
+// first moves to the first record within the bounds that matches the request.
 func (sc *Scanner) first(ctx context.Context, lower, upper []byte, req *PageRequest) (ok bool, err error) {
 	ok, err = sc.it.First(ctx, lower, upper, req.Reverse)
 	if ok && req.SecondaryPrefix != "" {
@@ -148,7 +148,7 @@ func (sc *Scanner) first(ctx context.Context, lower, upper []byte, req *PageRequ
 	return ok, err
 }
 
-// next moves to the next record that a request wants. live tells whether the current one has not expired.
+// next moves to the next record that matches the request. live is false if the current record has expired.
 func (sc *Scanner) next(ctx context.Context, live bool, req *PageRequest) (ok bool, err error) {
 	if live && req.Distinct {
 		ok, err = sc.it.NextPrimary(ctx)
@@ -161,8 +161,8 @@ func (sc *Scanner) next(ctx context.Context, live bool, req *PageRequest) (ok bo
 	return ok, err
 }
 
-// addItem adds the iterator's item to the page, unless it has expired or the
-// page is full; then it reports that there is more.
+// addItem adds the iterator's current record to the page, unless the record has expired (live is false) or the page is already
+// full (full is true).
 func (sc *Scanner) addItem(req PageRequest) (live, full bool, err error) {
 	head, value, err := sc.record()
 	if err != nil || head.Expired(req.Now) {

@@ -14,8 +14,8 @@ import (
 	"github.com/distributedcache/cache/storage/internal/keyenc"
 )
 
-// splitKey names the entry of NodeShard that says into how many shards the store was split, as two bytes. It is ingested together
-// with the shards, so it tells the truth if a crash keeps the identity from being rewritten.
+// splitKey returns the key of the NodeShard entry that records a split. Its value is the new shard count, in two bytes. The entry is
+// ingested atomically with the new shards, so it is correct even if a crash keeps the identity from being rewritten.
 func splitKey() []byte { return []byte("split") }
 
 // splitReportBytes is how much a split reads between two reports of its progress.
@@ -24,19 +24,20 @@ const splitReportBytes = 64 << 20
 // SplitPlan says where the entries of a store with one shard belong.
 type SplitPlan struct {
 	Shards int
-	// ShardOf places records, with their expiry times and history. History entries without a primary are dropped.
+	// ShardOf returns the shard of a primary's records, expiry entries and history. History entries without a primary are dropped.
 	ShardOf func(primary string) base.ShardID
-	// Place gets every other entry, in order, and passes what each shard is to have of it to put. The keys of each shard must ascend.
+	// Place is called for every other entry, in key order. It calls put for each entry that a new shard should get as a result. The
+	// keys for each shard must be ascending.
 	Place func(kind Kind, key, value []byte, put func(shard base.ShardID, key, value []byte) error) error
-	// Progress gets the bytes that were read so far, before compression.
+	// Progress is called with the number of uncompressed bytes read so far.
 	Progress func(bytes int64)
 }
 
-// Split turns a store with Identity.Splittable into one with several shards. Only Config.BeforeStart may call it. It reads the store once,
-// writes the files of all shards beside it, and swaps them in atomically. Until then, an error or a crash leaves the store as it was.
-// The error wraps base.ErrNoSpace if the disk has no room for a second copy.
+// Split turns a store with Identity.Splittable into one with several shards. Only Config.BeforeStart may call it. It reads the store
+// once, writes the files of all shards to temporary directories, and installs them atomically. Until then, an error or a crash leaves
+// the store unchanged. The error wraps base.ErrNoSpace if the disk has no room for a second copy of the data.
 func (s *Store) Split(ctx context.Context, plan SplitPlan) error {
-	if err := s.flush(ctx); err != nil { // the engine would otherwise log the ingestion for later
+	if err := s.flush(ctx); err != nil { // with unflushed data, the engine would only log the ingestion and perform it later
 		return err
 	}
 	bytes, err := s.shardBytes(0)
@@ -76,11 +77,11 @@ type splitWriter struct {
 	plan     SplitPlan
 	builders []*tableBuilder // by shard, and then one for NodeShard
 
-	key, primary   []byte // reused
+	key, primary   []byte // scratch buffers
 	read, reported int64
 }
 
-// add takes the next entry of shard 0.
+// add writes the next entry of shard 0 to its new shard.
 func (w *splitWriter) add(phys, value []byte) error {
 	if w.ctx.Err() != nil {
 		return base.GivenUp(w.ctx)
@@ -98,7 +99,7 @@ func (w *splitWriter) add(phys, value []byte) error {
 	switch space {
 	case keyenc.SpaceRecord:
 	case keyenc.SpaceExpiry, keyenc.SpaceChange:
-		encoded = body[min(8, len(body)):] // after the time
+		encoded = body[min(8, len(body)):] // skip the expiry time or version
 	default:
 		return w.plan.Place(Kind(space), body, value, func(shard base.ShardID, key, value []byte) error { return w.put(shard, space, key, value) })
 	}
@@ -118,7 +119,7 @@ func (w *splitWriter) put(shard base.ShardID, space keyenc.Space, body, value []
 	return diskio.Typed("split", w.builders[min(int(shard), w.plan.Shards)].add(w.ctx, w.key, value))
 }
 
-// finish adds the mark of the split, and returns all files once they are durable.
+// finish adds the entry that records the split (see splitKey), and returns the paths of all files once they are durable.
 func (w *splitWriter) finish() (paths []string, _ error) {
 	if err := w.put(NodeShard, keyenc.SpaceMeta, splitKey(), binary.BigEndian.AppendUint16(nil, uint16(w.plan.Shards))); err != nil {
 		return nil, err

@@ -32,9 +32,9 @@ type Store struct {
 	cache   *pebble.Cache
 	db      *pebble.DB
 	metrics diskio.EngineMetrics // of db
-	reads   *readcache.Cache     // nil: off
-	scans   *scancache.Cache     // nil with reads
-	budget  cacheBudget          // of both
+	reads   *readcache.Cache     // nil if caching is off
+	scans   *scancache.Cache     // nil if caching is off
+	budget  cacheBudget          // divides the memory between reads and scans
 	huge    diskio.HugePages     // of db
 	lock    *diskio.DirLock
 	ballast *diskio.Ballast
@@ -47,39 +47,40 @@ type Store struct {
 	pages    sync.Pool     // *records.Page
 	merges   sync.Pool     // *merge
 	lookups  sync.Pool     // *lookup
-	flushing chan struct{} // capacity 1: the one flush that SyncTo may run
-	// applied counts the changes that were applied, flushed is what applied was before the
-	// newest flush began that has ended.
+	flushing chan struct{} // a semaphore, held during the flush that SyncTo runs
+	// applied counts the applied batches and shard replacements. flushed is the value that applied had at the start of the latest
+	// completed flush.
 	applied, flushed atomic.Uint64
-	// rotated is when deletions last began a new memtable; rangeDeleted says that reclaim has yet to flush one.
+	// rotated is when rotateMemTable last started a new memtable. rangeDeleted is true if reclaim has yet to flush a range deletion.
 	rotated      atomic.Pointer[rotation]
 	rangeDeleted atomic.Bool
 	deletions    atomic.Uint64  // counts the applied batches that delete records
-	tombstones   atomic.Int64   // deleted ranges since rotated
-	wasted       atomic.Int64   // steps of scans since rotated that a flush would have saved
+	tombstones   atomic.Int64   // range deletions since the last rotation
+	wasted       atomic.Int64   // iterator steps since the last rotation that a flush would have saved
 	idleTables   atomic.Int64   // full memtables that the engine is not flushing, as of the last check
 	extraLevels  atomic.Int64   // levels and sublevels above the last one, as of the last check
-	scanDebt     atomic.Int64   // see iterator.debt; since the last pass of the collector
+	scanDebt     atomic.Int64   // the sum of iterator.debt since the last pass of garbage collection
 	written      atomic.Int64   // bytes of all applied batches
-	deadBytes    atomic.Int64   // estimate of the garbage since the last pass of the collector
+	deadBytes    atomic.Int64   // estimated garbage created since the last pass of garbage collection
 	expiries     []atomic.Int64 // by shard, see ExpiriesWritten
 	gaps         gapIndex
 	// replaced remembers the shards that Import replaced.
 	replaced replacements
 
-	full  atomic.Pointer[error] // why writes are refused for now; nil: they are not
-	pace  pace                  // of writes
+	full  atomic.Pointer[error] // why writes are currently rejected; nil if they are accepted
+	pace  pace                  // throttles writes while compactions are behind
 	hold  l0Hold
 	disk  atomic.Pointer[diskUsage] // result of the last check of the disk
 	steps atomic.Int64              // see ScanSteps
 
-	// wake, look and stop steer the goroutines in tasks. A channel that look takes is closed after the next check.
+	// wake triggers a check by the maintenance goroutine. So does a channel sent on look, which is closed after that check. Closing
+	// stop ends the goroutines in tasks.
 	wake  chan struct{}
 	look  chan chan struct{}
 	stop  chan struct{}
 	tasks sync.WaitGroup
 
-	raising sync.Mutex   // held by RaiseFormat while it writes
+	raising sync.Mutex   // held while the identity is rewritten with a higher format
 	raised  atomic.Int32 // features that were added to the format since the store was opened
 
 	open handles
@@ -87,20 +88,20 @@ type Store struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	replaceTurn chan struct{} // has an element while an import replaces a shard, or DropShardIf runs
+	replaceTurn chan struct{} // a semaphore, held while an import replaces a shard or DropShardIf runs
 }
 
-// handles are what Close must close for a caller who did not.
+// handles tracks the open snapshots and scanners, so that Close can close those that callers have left open.
 type handles struct {
 	sync.Mutex
 	handles   map[handle]struct{}
-	releasing sync.WaitGroup // those that were taken out and are being closed
+	releasing sync.WaitGroup // counts the handles that were removed from the map and are still closing
 }
 
 // handle is an engine object that must be closed before the engine.
 type handle interface{ closeHandle() error }
 
-// enter begins a use of db; leave ends it.
+// enter registers a use of db, which Close waits for. It fails if the store is closed or fenced. After success, call leave.
 func (s *Store) enter() error {
 	if !s.gate.Enter() {
 		return errClosed()
@@ -114,7 +115,7 @@ func (s *Store) enter() error {
 
 func (s *Store) leave() { s.gate.Leave() }
 
-// Usable returns why the store cannot be used, without entering it.
+// Usable returns an error if the store is closed or fenced. Unlike enter, it does not keep the store open.
 func (s *Store) Usable() error {
 	if s.gate.IsShut() {
 		return errClosed()
@@ -122,14 +123,14 @@ func (s *Store) Usable() error {
 	return s.fence.Err()
 }
 
-// Identity returns what the directory is, with its current format.
+// Identity returns the identity of the directory, with its current format.
 func (s *Store) Identity() Identity {
 	id := s.id
 	id.Format = FormatVersion + s.features()
 	return id
 }
 
-// Fenced returns a channel that is closed when the engine failed for good.
+// Fenced returns a channel that is closed when the store has failed permanently.
 func (s *Store) Fenced() <-chan struct{} { return s.fence.Tripped() }
 
 // Err returns why the store was fenced, or nil.
@@ -148,8 +149,8 @@ func (s *Store) Writable() error {
 	return nil
 }
 
-// DeletesAllowed is Writable for writes that only remove something: they may use half of the
-// reserve, or a full disk could never be emptied.
+// DeletesAllowed is Writable for writes that only delete data. These may use half of the disk reserve, because a full disk could
+// otherwise never be emptied.
 func (s *Store) DeletesAllowed() error {
 	err := s.Writable()
 	if disk := s.disk.Load(); errors.Is(err, base.ErrNoSpace) && disk != nil && disk.free > disk.reserve/2 && s.fs.Waiting() == nil {
@@ -158,8 +159,8 @@ func (s *Store) DeletesAllowed() error {
 	return err
 }
 
-// HasSpaceFor reports whether the disk takes so many bytes that others have decided on, and keeps
-// a quarter of the reserve: flushes and compactions need that.
+// HasSpaceFor reports whether the disk has room for writes of this size that a Raft leader has already accepted. Such writes may use
+// the reserve, except for a quarter of it, which flushes and compactions need.
 func (s *Store) HasSpaceFor(bytes int64) bool {
 	disk := s.disk.Load()
 	return disk == nil || disk.free-bytes > disk.reserve/4
@@ -169,8 +170,7 @@ func (s *Store) HasSpaceFor(bytes int64) bool {
 // closing.
 func (s *Store) Space(shard base.ShardID) Space { return Space{s: s, shard: shard} }
 
-// ioError turns an error of the engine into a typed one; the cause of a
-// fence wins.
+// ioError wraps an error of the engine in the matching sentinel error. If the store is fenced, it returns the cause of that instead.
 func (s *Store) ioError(what string, err error) error {
 	if err == nil {
 		return nil
@@ -193,7 +193,7 @@ func (s *Store) Flush(ctx context.Context) error {
 	return s.flush(ctx)
 }
 
-// isFlushed reports whether the first so many changes are in data files.
+// isFlushed reports whether all changes up to the given value of s.applied are in data files.
 func (s *Store) isFlushed(applied uint64) bool { return s.flushed.Load() >= applied }
 
 func (s *Store) flush(ctx context.Context) (err error) {
@@ -219,7 +219,7 @@ func (s *Store) flush(ctx context.Context) (err error) {
 	}
 }
 
-// nthShard numbers the shards with the node's own space last.
+// nthShard returns shard i, or NodeShard if i equals the shard count. It lets one loop cover the shards and the node's own data.
 func nthShard(id Identity, i int) base.ShardID {
 	if i == id.Shards {
 		return NodeShard
@@ -227,13 +227,13 @@ func nthShard(id Identity, i int) base.ShardID {
 	return base.ShardID(i)
 }
 
-// spanOf returns the physical keys of a shard.
+// spanOf returns the range of a shard's engine keys.
 func spanOf(shard base.ShardID) pebble.KeyRange {
 	return pebble.KeyRange{Start: keyenc.AppendShardStart(nil, shard), End: keyenc.AppendShardEnd(nil, shard)}
 }
 
-// untilUnusable returns a context that also ends when the store is fenced or
-// about to close: long work then leads nowhere, and Close waits for it.
+// untilUnusable returns a child context that is also canceled when the store is fenced or starts to close. Long-running work is then
+// pointless, and would delay Close.
 func (s *Store) untilUnusable(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
 	go func() {
@@ -247,7 +247,7 @@ func (s *Store) untilUnusable(parent context.Context) (context.Context, context.
 	return ctx, cancel
 }
 
-// DropShard deletes everything of a shard; Sync makes that durable.
+// DropShard deletes all entries of a shard. The next Sync makes that durable.
 func (s *Store) DropShard(shard base.ShardID) error {
 	start := keyenc.AppendShardStart(nil, shard)
 	end := keyenc.AppendShardEnd(nil, shard)
@@ -257,7 +257,7 @@ func (s *Store) DropShard(shard base.ShardID) error {
 	})
 }
 
-// DropShardIf is DropShard unless wanted says no, which is asked while no import can replace the shard.
+// DropShardIf calls DropShard if wanted returns true. No import can replace a shard between the call of wanted and the deletion.
 func (s *Store) DropShardIf(shard base.ShardID, wanted func() (bool, error)) error {
 	s.replaceTurn <- struct{}{}
 	defer func() { <-s.replaceTurn }()
@@ -267,7 +267,7 @@ func (s *Store) DropShardIf(shard base.ShardID, wanted func() (bool, error)) err
 	return s.DropShard(shard)
 }
 
-// HasShard reports whether there is anything of a shard.
+// HasShard reports whether the store has any entry of the shard.
 func (s *Store) HasShard(shard base.ShardID) (has bool, err error) {
 	start, end := keyenc.AppendShardStart(nil, shard), keyenc.AppendShardEnd(nil, shard)
 	err = s.iterate(s.db, start, end, func(it *pebble.Iterator) error {
@@ -277,8 +277,8 @@ func (s *Store) HasShard(shard base.ShardID) (has bool, err error) {
 	return has, err
 }
 
-// replacing runs fn, which changes the records of a shard without a batch, and removes the shard from the read
-// cache so that no reader sees what was before.
+// replacing runs fn, which changes the records of a shard without a batch. It invalidates the caches and the gap index, so that no
+// reader sees the old records.
 func (s *Store) replacing(what string, shard base.ShardID, fn func() error) (err error) {
 	if err := s.enter(); err != nil {
 		return err
@@ -291,7 +291,7 @@ func (s *Store) replacing(what string, shard base.ShardID, fn func() error) (err
 	anyKey := new(gapWrite)
 	s.beginWrite(anyKey)
 	defer s.gaps.endWrite(anyKey)
-	defer s.applied.Add(1) // also if it failed, as it may have done part of it
+	defer s.applied.Add(1) // even if fn fails, because it may have changed some records
 	if err := fn(); err != nil {
 		return s.ioError(what, err)
 	}
@@ -306,16 +306,15 @@ func (s *Store) MemTableBytes() int64 {
 	return s.cfg.MemTableBytes
 }
 
-// Sizes returns about how many bytes the newest versions of all records take, and how many
-// are free on the disk above its reserve: a negative number if the reserve is in use, the
-// greatest one if that is unknown.
+// Sizes returns the approximate size of the newest versions of all records, and the free disk space above the reserve. free is
+// negative if part of the reserve is in use, and math.MaxInt64 if it is unknown.
 func (s *Store) Sizes() (live, free int64) {
 	if s.enter() != nil {
 		return 0, math.MaxInt64
 	}
 	defer s.leave()
 	levels := s.metrics.Read().Levels
-	live = levels[len(levels)-1].AggregateSize() // which has each key once
+	live = levels[len(levels)-1].AggregateSize() // the last level has each key at most once
 	if disk := s.disk.Load(); disk != nil {
 		return live, disk.free - disk.reserve
 	}
@@ -361,14 +360,14 @@ func (s *Store) Stats() base.StorageStats {
 	return stats
 }
 
-// Syncs returns how long the syncs of the store take.
+// Syncs returns the latency statistics of the store's syncs.
 func (s *Store) Syncs() *diskio.Syncs { return s.fs.Syncs() }
 
 // Watchdog returns the watchdog of the whole data directory.
 func (s *Store) Watchdog() *diskio.Watchdog { return s.cfg.watchdog }
 
-// Relieve frees some of the space that the store holds for times when others have filled the disk, and
-// reports whether there was any. It is for what cannot wait, such as votes.
+// Relieve frees a piece of the ballast, the space that the store reserves in case other programs fill the disk. It reports whether
+// a piece was left. It is for writes that cannot wait, such as Raft votes.
 func (s *Store) Relieve() bool { return s.ballast.GiveUp() }
 
 // StopWaiting makes writes that wait for space fail, now and later, which fences the store. It is for a
@@ -410,8 +409,8 @@ func (s *Store) close() error {
 	return cmp.Or(err, diskio.Typed("unlock", s.lock.Close()))
 }
 
-// closeWithin closes the engine. That of a fenced store is left behind if it
-// does not close in time: it may have panicked with its locks held.
+// closeWithin closes the engine. The engine of a fenced store is abandoned if it does not close in time, because it may have
+// panicked with its locks held.
 func (s *Store) closeWithin(patience time.Duration) error {
 	if s.fence.Err() == nil {
 		return s.closeEngine()
@@ -421,7 +420,7 @@ func (s *Store) closeWithin(patience time.Duration) error {
 	timer := time.NewTimer(patience)
 	defer timer.Stop()
 	select {
-	case <-done: // what it complains about is the fence's doing
+	case <-done: // any error is a consequence of the fence, whose cause Close reports
 		return nil
 	case <-timer.C:
 		return fmt.Errorf("%w: the storage engine did not close within %v", base.ErrUnavailable, patience)

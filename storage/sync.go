@@ -8,17 +8,15 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// Applied returns a number that rises with every change. What was applied before the call
-// is durable after a SyncTo with it.
+// Applied returns a counter that increases with every change. Passing it to SyncTo makes all changes before this call durable.
 func (s *Store) Applied() uint64 { return s.applied.Load() }
 
-// Sync makes everything durable that was applied before it was called. With a
-// log that is one fsync, without one a flush; concurrent callers share both.
-// A store in memory has nothing to make durable.
+// Sync makes all previously applied changes durable. With a log that takes one fsync, and without one a flush. Concurrent callers
+// share the fsync or flush. For an in-memory store, Sync does nothing.
 func (s *Store) Sync() error { return s.SyncTo(s.applied.Load()) }
 
-// SyncTo is Sync for what was applied before Applied returned the number. A store without
-// a log that has flushed since then returns at once.
+// SyncTo is like Sync, for the changes up to a result of Applied. A store without a log returns at once if it has already flushed
+// these changes.
 func (s *Store) SyncTo(applied uint64) error {
 	if err := s.enter(); err != nil {
 		return err
@@ -33,8 +31,8 @@ func (s *Store) SyncTo(applied uint64) error {
 	return s.syncLog()
 }
 
-// flushTo flushes unless the first so many changes are in data files. Those who wait for a flush that may
-// have begun before their changes share the next one.
+// flushTo flushes, unless all changes up to applied are already in data files. A running flush may have started before the caller's
+// changes, so all callers that wait for it share the next flush.
 func (s *Store) flushTo(applied uint64) error {
 	if s.isFlushed(applied) {
 		return s.fence.Err()
@@ -50,8 +48,7 @@ func (s *Store) flushTo(applied uint64) error {
 	return s.flush(context.Background())
 }
 
-// syncLog queues an empty record with a sync; the log is in order, so
-// everything before it is durable when that is.
+// syncLog appends an empty record to the log and syncs it. The log is sequential, so that makes all earlier records durable.
 func (s *Store) syncLog() (err error) {
 	defer diskio.RecoverPanic(s.cfg.Logger, "sync", &err)
 	if err := s.db.LogData(nil, pebble.Sync); err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// fewCached is up to how many entries it is cheaper to go through the read cache than to list a range in the engine.
+	// fewCached is the number of read cache entries up to which checking them all is cheaper than listing a range in the engine.
 	fewCached = 1024
 	// maxListedBytes bounds the records that are read to list a range.
 	maxListedBytes = 4 << 20
@@ -21,8 +21,8 @@ type recordRange struct {
 	keys  base.Range
 }
 
-// uncacheRanges removes ranges that are about to be deleted from the read cache, and keeps all other entries. The caller has
-// entered the store and called BeginAll, so nothing is inserted meanwhile.
+// uncacheRanges removes the ranges that are about to be deleted from the read cache, and keeps all other entries. The caller must
+// have called s.enter and s.reads.BeginAll, so that nothing is inserted meanwhile.
 func (s *Store) uncacheRanges(ranges []recordRange) {
 	var large []recordRange
 	for _, r := range ranges {
@@ -38,7 +38,8 @@ func (s *Store) uncacheRanges(ranges []recordRange) {
 	})
 }
 
-// uncacheByKey removes the keys that the engine has in a range. It returns false if the range is too large or unreadable.
+// uncacheByKey lists the keys of a range in the engine, and removes each from the read cache. It returns false if the range is too
+// large or unreadable.
 func (s *Store) uncacheByKey(r recordRange) bool {
 	lower, upper := keyenc.AppendRecordKey(nil, r.shard, r.keys.Start), keyenc.AppendRangeEnd(nil, r.shard, r.keys.End)
 	it, err := newIterator(s.db, nil, lower, upper)

@@ -19,7 +19,7 @@ import (
 // credentialTimeout bounds a lookup. Outside a cloud, the address of the instance metadata may never respond.
 const credentialTimeout = 15 * time.Second
 
-// errNoCredentials counts as a denied permission.
+// errNoCredentials is reported to callers as fs.ErrPermission.
 var errNoCredentials = errors.New("no usable credentials")
 
 // credentialChain implements the order in the package documentation. The SDK's own chain hides errors, and falls back
@@ -27,9 +27,9 @@ var errNoCredentials = errors.New("no usable credentials")
 type credentialChain struct {
 	static credentials.Value
 	client *http.Client
-	region string               // of STS; may be empty
-	closed context.Context      // ends with the store; the SDK detaches a lookup from its request
-	source credentials.Provider // of the latest credentials; nil before the first
+	region string               // the region for the Security Token Service (STS); may be empty
+	closed context.Context      // canceled by Store.Close, because the SDK does not pass a request's context to a lookup
+	source credentials.Provider // the provider of the latest credentials; nil before the first lookup
 
 	latest atomic.Pointer[credentials.Value]
 }
@@ -98,12 +98,12 @@ func fromMachine(cc *credentials.CredContext) (credentials.Provider, credentials
 	return role, value, nil
 }
 
-// profileError explains why the AWS files supplied no credentials. It returns nil if they are not meant to: no variable
-// selects them, and there is no default profile with credentials.
+// profileError explains why the AWS files supplied no credentials. It returns nil if the files are not meant to be used: no
+// environment variable selects them, and there is no default profile with credentials.
 func profileError(err error) error {
 	_, unreadable := errors.AsType[*fs.PathError](err)
 	_, noHome := os.UserHomeDir()
-	_, noDefault := ini.Empty().GetSection("default") // the parser has no sentinel for this
+	_, noDefault := ini.Empty().GetSection("default") // the parser has no sentinel error for a missing section, so compare with its text
 	switch named := anySet("AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE"); {
 	case !named && (err == nil || unreadable || noHome != nil || err.Error() == noDefault.Error()):
 		return nil

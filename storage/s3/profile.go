@@ -15,11 +15,11 @@ import (
 	"gopkg.in/ini.v1"
 )
 
-// maxRoleChain bounds a chain of source_profile settings, and so ends a cycle.
+// maxRoleChain limits the length of a chain of source_profile settings, which also stops a cycle.
 const maxRoleChain = 8
 
-// profile is a section of the AWS files. The SDK handles SSO. It cuts keys at # and ;, ignores role_arn, and runs a
-// credential_process without a deadline or quoting, so this package handles those.
+// profile is a section of the AWS config and credentials files. The SDK handles only profiles that use SSO. This package handles
+// the others, because the SDK truncates keys at # and ;, ignores role_arn, and runs a credential_process without a deadline or quoting.
 type profile struct {
 	name     string
 	settings map[string]string
@@ -62,7 +62,8 @@ type fileKeys struct{ credentials.Static }
 // IsExpired implements credentials.Provider.
 func (*fileKeys) IsExpired() bool { return true }
 
-// assumesRole reports whether the profile specifies a role. Tools that save a role's temporary keys leave role_arn next to them.
+// assumesRole reports whether the profile's role must be assumed. Tools that save a role's temporary keys leave role_arn next to them,
+// so a role that cannot be assumed is ignored if the profile has other credentials.
 func (p profile) assumesRole() bool {
 	source := cmp.Or(p.settings["source_profile"], p.settings["credential_source"], p.settings["web_identity_token_file"])
 	usable := source != "" && p.settings["mfa_serial"] == ""
@@ -71,7 +72,7 @@ func (p profile) assumesRole() bool {
 
 func (p profile) runsProcess() bool { return p.settings["credential_process"] != "" && !p.hasKeys() }
 
-// own returns the provider of the profile's credentials, without its role.
+// own returns the provider of the profile's own credentials, ignoring any role.
 func (p profile) own() credentials.Provider {
 	switch {
 	case p.runsProcess():
@@ -87,7 +88,7 @@ func (p profile) own() credentials.Provider {
 	return &credentials.FileAWSCredentials{Profile: p.name}
 }
 
-// fromProfile returns the credentials of a profile that was reached through depth others.
+// fromProfile returns the credentials of a profile. depth is the number of source_profile settings that led to it.
 func (c *credentialChain) fromProfile(cc *credentials.CredContext, p profile, depth int) (credentials.Provider, credentials.Value, error) {
 	if !p.assumesRole() {
 		return fromOwn(cc, p)
@@ -106,6 +107,7 @@ func (c *credentialChain) fromProfile(cc *credentials.CredContext, p profile, de
 	return source, value, nil
 }
 
+// fromOwn returns the profile's own credentials, ignoring any role.
 func fromOwn(cc *credentials.CredContext, p profile) (credentials.Provider, credentials.Value, error) {
 	source := p.own()
 	value, err := source.RetrieveWithCredContext(cc)
@@ -119,7 +121,7 @@ func fromOwn(cc *credentials.CredContext, p profile) (credentials.Provider, cred
 	return nil, value, unusableProfile(p.name)
 }
 
-// unusableProfile replaces the parser's message, which would quote a line that may hold a key.
+// unusableProfile returns an error that replaces the INI parser's, which would quote a line that may contain a secret key.
 func unusableProfile(name string) error {
 	return fmt.Errorf("the AWS profile %q is missing, malformed or has no valid credentials; check it with: aws configure list", name)
 }
@@ -145,7 +147,7 @@ func (c *credentialChain) roleProvider(cc *credentials.CredContext, p profile, d
 	if err != nil {
 		return nil, err
 	}
-	c.latest.Store(&caller) // an error of STS may quote them
+	c.latest.Store(&caller) // so that redact removes them if an STS error quotes them
 	return &credentials.STSAssumeRole{STSEndpoint: stsEndpoint(region), Options: credentials.STSAssumeRoleOptions{
 		AccessKey:       caller.AccessKeyID,
 		SecretKey:       caller.SecretAccessKey,

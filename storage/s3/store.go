@@ -23,8 +23,8 @@ import (
 
 const maxObjectBytes = base.MaxObjectBytes
 
-// Store is a prefix of a bucket. It is safe for concurrent use. Each call retries throttling, server errors and broken
-// connections up to ten times.
+// Store is an object store under a prefix of a bucket. It is safe for concurrent use. Each call retries throttling, server
+// errors and broken connections up to ten times.
 type Store struct {
 	client      *minio.Core
 	transport   *http.Transport
@@ -141,7 +141,7 @@ func (s *Store) tooLarge(name string, size int64) error {
 	return fmt.Errorf("%w: %s/%s has %d bytes, and the limit is %d", base.ErrTooLarge, s, name, size, maxObjectBytes)
 }
 
-// explain converts an error of the SDK. The result does not wrap it, because its fields may quote credentials.
+// explain converts an error from the SDK, and adds advice. The result does not wrap err, whose fields may contain credentials.
 func (s *Store) explain(ctx context.Context, op, name string, err error) error {
 	if err == nil {
 		return nil

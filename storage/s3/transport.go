@@ -15,7 +15,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// attemptTimeout bounds one request with its response. An object of 8 MiB needs 70 KiB/s to pass in time.
+// attemptTimeout limits one request, including its response. An object of 8 MiB needs 70 KiB/s to finish in time.
 const attemptTimeout = 2 * time.Minute
 
 func newTransport(caFile string) (*http.Transport, error) {
@@ -42,8 +42,8 @@ func newTransport(caFile string) (*http.Transport, error) {
 	}, nil
 }
 
-// wholeResponses reads each response completely, within attemptTimeout. The SDK then retries a response that stalls or
-// is cut off, like one that never began.
+// wholeResponses reads each response completely, within attemptTimeout. The SDK then retries a stalled or truncated response in the
+// same way as a request that got no response.
 type wholeResponses struct{ next http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.

@@ -65,7 +65,7 @@ func (s *Store) upload(ctx context.Context, name string, data []byte, ifAbsent b
 	return err
 }
 
-// confirm accepts an existing object with the same data, which an attempt whose response was lost has stored.
+// confirm succeeds if the existing object has the same data. An earlier attempt may have stored it and lost the response.
 func (s *Store) confirm(ctx context.Context, name string, data []byte) error {
 	stored, err := s.Get(ctx, name)
 	if err == nil && !bytes.Equal(stored, data) {

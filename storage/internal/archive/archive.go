@@ -19,27 +19,24 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// maxExtraNames is how many files that do not belong there are looked at and
-// named; a directory may have any number of them.
+// maxExtraNames limits how many unexpected files are listed and reported, because a directory may have any number of them.
 const maxExtraNames = 16
 
-// Archive is a backup that is being read. Its manifest is sound; whether the
-// files are is what Verify finds out.
+// Archive is a backup that is open for reading. Its manifest has been verified, and Verify checks its files.
 type Archive struct {
 	dir      string
 	root     *os.Root
 	manifest Manifest
 	unwrap   Unwrap
-	key      []byte // nil: it is not encrypted
+	key      []byte // the key of the backup; nil if it is not encrypted
 }
 
-// Unwrap returns the key of an encrypted backup.
+// Unwrap decrypts the wrapped key of an encrypted backup with a master key.
 type Unwrap func(wrapped []byte) (key []byte, err error)
 
-// Open reads the manifest of the backup in dir. The error wraps ErrInvalid if
-// there is no backup or one of another version, and ErrCorrupt if the
-// manifest is damaged or missing. unwrap is for an encrypted backup; if it is nil, that gives
-// ErrInvalid.
+// Open reads the manifest of the backup in dir. unwrap is needed only for an encrypted backup. The error wraps ErrCorrupt if the
+// manifest is corrupt or missing. It wraps ErrInvalid if dir holds no backup, if the backup has an unsupported version, or if it is
+// encrypted and unwrap is nil.
 func Open(dir string, unwrap Unwrap) (*Archive, error) {
 	dir = filepath.Clean(dir)
 	info, err := os.Stat(dir)
@@ -85,8 +82,8 @@ func (a *Archive) readManifest() error {
 	return nil
 }
 
-// noManifest returns the error of a directory without a manifest: a backup that is damaged or unfinished,
-// or no backup at all.
+// noManifest returns the error for a directory without a manifest. It distinguishes a corrupt or unfinished backup from a
+// directory that is not a backup.
 func (a *Archive) noManifest() error {
 	names, err := list(a.root, 2*base.MaxShards)
 	if err != nil {
@@ -118,7 +115,7 @@ type DamageError struct {
 	Problems []string // each names a file
 }
 
-// Error returns one line with the problems; of very many, the first ones.
+// Error returns the first 20 problems on one line.
 func (e *DamageError) Error() string {
 	const shown = 20
 	text := fmt.Sprintf("%v: backup %s: %s", base.ErrCorrupt, e.Dir, strings.Join(e.Problems[:min(len(e.Problems), shown)], "; "))
@@ -131,21 +128,20 @@ func (e *DamageError) Error() string {
 // Unwrap returns ErrCorrupt.
 func (e *DamageError) Unwrap() error { return base.ErrCorrupt }
 
-// Inspect reads the contents of one file to its end and says what is wrong
-// with them. It need not look at size and checksum of the file.
+// Inspect is a callback that reads one file to its end, and returns an error if the contents are invalid. It need not check the
+// file's size and checksum.
 type Inspect func(f File, contents io.Reader) error
 
-// Verify reads the whole backup. It compares the directory with the manifest,
-// every file with its size and checksum, and hands every file to inspect. It
-// goes on after a problem, so that the error, a *DamageError, names every
-// file that is missing, bad or should not be there. An error that says
-// nothing about the backup, such as one of ctx, ends it at once. The error of a backup that was removed meanwhile wraps ErrConflict.
+// Verify reads the whole backup. It compares the directory listing, and the size and checksum of each file, with the manifest, and
+// passes each file to inspect. It continues after a problem, so that the error, a *DamageError, lists every missing, corrupt or
+// unexpected file. An error that is not the fault of the backup, such as a canceled ctx, stops it at once. If the backup was removed
+// during the call, the error wraps ErrConflict.
 func (a *Archive) Verify(ctx context.Context, inspect Inspect) error {
 	err := a.verifyAll(ctx, inspect)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	if _, missing := a.root.Lstat(ManifestName); errors.Is(missing, fs.ErrNotExist) { // a removal begins with it
+	if _, missing := a.root.Lstat(ManifestName); errors.Is(missing, fs.ErrNotExist) { // removing a backup starts with its manifest
 		return fmt.Errorf("%w: backup %s was removed while it was being read; use another one, and copy it first if a schedule deletes old backups", base.ErrConflict, a.dir)
 	}
 	return err
@@ -177,13 +173,13 @@ func (e *DamageError) add(name, format string, args ...any) {
 	e.Problems = append(e.Problems, name+": "+fmt.Sprintf(format, args...))
 }
 
-// checkNames looks for files that the manifest does not have.
+// checkNames reports files that the manifest does not list.
 func (a *Archive) checkNames(damage *DamageError) error {
-	known := map[string]bool{ManifestName: true, manifestTemp: true} // the latter is left if a Rekey was interrupted
+	known := map[string]bool{ManifestName: true, manifestTemp: true} // an interrupted Rekey leaves manifestTemp
 	for _, f := range a.manifest.Files {
 		known[f.Name] = true
 	}
-	names, err := list(a.root, 2*len(known)+maxExtraNames) // macOS may have put a hidden file beside each
+	names, err := list(a.root, 2*len(known)+maxExtraNames) // macOS may have added a hidden file for each file
 	if err != nil {
 		return diskio.Typed("backup "+a.dir, err)
 	}
@@ -196,8 +192,8 @@ func (a *Archive) checkNames(damage *DamageError) error {
 	return nil
 }
 
-// verify hands the contents of one file to inspect, and compares its size and checksum. What is wrong with the
-// file becomes part of damage, as does an error of inspect that wraps ErrCorrupt or ErrInvalid.
+// verify passes the contents of one file to inspect, and checks its size and checksum. It adds the faults of the file to damage,
+// including an error from inspect that wraps ErrCorrupt or ErrInvalid.
 func (a *Archive) verify(f File, inspect Inspect, damage *DamageError) error {
 	file, err := a.open(f, damage)
 	if file == nil {
@@ -233,7 +229,7 @@ func (a *Archive) verify(f File, inspect Inspect, damage *DamageError) error {
 	return nil
 }
 
-// open opens a file, unless something is wrong with it that can be seen without reading.
+// open opens a file of the backup. If the file is missing or has the wrong type or size, open adds that to damage and returns nil.
 func (a *Archive) open(f File, damage *DamageError) (file *os.File, err error) {
 	info, err := a.root.Lstat(f.Name)
 	size := f.Bytes
@@ -259,7 +255,7 @@ func (a *Archive) open(f File, damage *DamageError) (file *os.File, err error) {
 type hashReader struct {
 	r    io.Reader
 	hash hash.Hash
-	err  error // of r, other than io.EOF
+	err  error // the last error from r, other than io.EOF
 }
 
 func (h *hashReader) Read(p []byte) (int, error) {

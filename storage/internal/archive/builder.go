@@ -17,14 +17,14 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// manifestTemp is where the manifest is written before it gets its name.
+// manifestTemp is the name under which the manifest is written before it is renamed.
 const manifestTemp = ManifestName + ".tmp"
 
-// syncEveryBytes is how much of a file may wait in the page cache: more would
-// delay the fsyncs of the log of the store that is being backed up.
+// syncEveryBytes limits how much of a file may remain unsynced in the page cache. A larger backlog would delay the log syncs of
+// the store that is being backed up.
 const syncEveryBytes = 1 << 20
 
-// Output is a file of the backup while it is written.
+// Output is a backup file that is open for writing.
 type Output interface {
 	io.Writer
 	Sync() error
@@ -40,8 +40,8 @@ func createFile(root *os.Root, name string) (Output, error) {
 	return root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 }
 
-// Builder writes one backup. Add the files in the order of the shards, the
-// node's own last, then Commit; or Abort. It is not for concurrent use.
+// Builder writes one backup. Add the files in shard order, with the node's own file last, and then call Commit, or Abort after an
+// error. It is not safe for concurrent use.
 type Builder struct {
 	bytes  int64 // set by Commit
 	dir    string
@@ -50,13 +50,13 @@ type Builder struct {
 	made   []string // directories that were created, outermost first
 	names  []string // files that were created
 	files  []File
-	// key encrypts everything; nil: nothing is. keys are what the manifest has of it.
+	// key encrypts all files, unless it is nil. keys are its wrapped forms, which are stored in the manifest.
 	key  []byte
 	keys Keys
 }
 
-// Encrypt has the backup encrypted with a key, which the manifest has in wrapped forms.
-// Call it before the first file.
+// Encrypt makes the builder encrypt the backup with key, and store keys, its wrapped forms, in the manifest. Call it before adding
+// the first file.
 func (b *Builder) Encrypt(key []byte, keys Keys) { b.key, b.keys = key, keys }
 
 // sealedOutput encrypts what is written to an Output.
@@ -68,7 +68,7 @@ type sealedOutput struct {
 // Sync implements Output.
 func (s sealedOutput) Sync() error { return s.out.Sync() }
 
-// Close implements Output. The last segment is written here, so it syncs too.
+// Close implements Output. It writes the last encrypted segment, and therefore syncs the file again.
 func (s sealedOutput) Close() error {
 	err := s.SealWriter.Close()
 	if err == nil {
@@ -77,9 +77,8 @@ func (s sealedOutput) Close() error {
 	return errors.Join(err, s.out.Close())
 }
 
-// Create begins a backup in dir, which must be missing or empty; missing
-// parents are created. create is how files are created; nil is the way of
-// the operating system, tests pass one that fails.
+// Create starts a backup in dir, which must be missing or empty. It creates missing parent directories. create, if not nil,
+// replaces the function that creates files, which lets tests inject failures.
 func Create(dir string, create CreateFunc) (*Builder, error) {
 	if dir == "" {
 		return nil, fmt.Errorf("%w: a backup requires a directory", base.ErrInvalid)
@@ -144,7 +143,7 @@ type FileWriter struct {
 	unsynced int64
 }
 
-// File begins the file of the next shard. Close it before the next one.
+// File creates the file of the next shard. Close it before creating the next file.
 func (b *Builder) File(shard base.ShardID) (*FileWriter, error) {
 	name := FileName(shard)
 	out, err := b.create(b.root, name)
@@ -178,8 +177,7 @@ func (f *FileWriter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// Close makes the file durable and adds it to the manifest. digest is that of
-// the contents.
+// Close makes the file durable and adds it to the manifest, with the entry count and the digest of its stream.
 func (f *FileWriter) Close(entries int64, digest []byte) error {
 	if err := errors.Join(f.out.Sync(), f.out.Close()); err != nil {
 		return f.b.fault(FileName(f.shard), err)
@@ -198,9 +196,8 @@ func (f *FileWriter) Close(entries int64, digest []byte) error {
 // Discard closes the file without adding it; Abort removes it.
 func (f *FileWriter) Discard() { _ = f.out.Close() }
 
-// Commit ends the backup: it writes the manifest m, whose Files it fills in.
-// Once Commit has returned nil, the backup is whole and durable; until then
-// there is no manifest.
+// Commit completes the backup by writing the manifest m, whose Files it fills in. Once Commit has returned nil, the backup is
+// complete and durable.
 func (b *Builder) Commit(m Manifest) error {
 	m.Files = b.files
 	data, err := m.Encode()
@@ -210,7 +207,7 @@ func (b *Builder) Commit(m Manifest) error {
 	if err != nil {
 		return err
 	}
-	// The files' names must be on disk before the manifest's is.
+	// The directory entries of the files must be durable before that of the manifest.
 	if err := b.syncNames(); err != nil {
 		return err
 	}
@@ -222,7 +219,7 @@ func (b *Builder) Commit(m Manifest) error {
 		return err
 	}
 	for _, name := range b.names {
-		if info, err := b.root.Stat(name); err == nil { // the temporary manifest is gone
+		if info, err := b.root.Stat(name); err == nil { // fails for manifestTemp, which was renamed
 			b.bytes += info.Size()
 		}
 	}
@@ -233,22 +230,22 @@ func (b *Builder) Commit(m Manifest) error {
 // Bytes returns the size of the files of a committed backup.
 func (b *Builder) Bytes() int64 { return b.bytes }
 
-// replaceManifest makes data the manifest; syncNames makes that durable.
+// replaceManifest atomically replaces the manifest with data. A call of syncNames then makes that durable.
 func (b *Builder) replaceManifest(data []byte) error {
 	err := b.writeManifest(data)
 	if err == nil {
 		err = b.root.Rename(manifestTemp, ManifestName)
 	}
 	if err != nil {
-		if !errors.Is(err, fs.ErrExist) { // else it is that of another call
-			_ = b.root.Remove(manifestTemp) // if it stays, a later Rekey removes it
+		if !errors.Is(err, fs.ErrExist) { // a temporary file that already existed belongs to another call
+			_ = b.root.Remove(manifestTemp) // if this fails, a later Rekey removes the file
 		}
 		return b.fault(ManifestName, err)
 	}
 	return nil
 }
 
-// syncNames makes the names of the files durable.
+// syncNames syncs the directory, which makes its entries durable.
 func (b *Builder) syncNames() error { return b.fault(".", diskio.SyncDir(diskio.OS(), b.dir)) }
 
 func (b *Builder) writeManifest(data []byte) error {
@@ -285,7 +282,7 @@ func (b *Builder) fault(name string, err error) error {
 	return diskio.Typed("backup file "+filepath.Join(b.dir, name), err)
 }
 
-// list returns up to limit names of the directory, unsorted, without those that diskio.IsOfVolume knows.
+// list returns up to limit names in the directory, unsorted. It omits the entries of an empty volume (see diskio.IsOfVolume).
 func list(root *os.Root, limit int) (names []string, _ error) {
 	d, err := root.Open(".")
 	if err != nil {

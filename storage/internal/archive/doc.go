@@ -1,17 +1,16 @@
-// Package archive is the directory that holds a backup: one file for each
-// shard, one for the node's own entries, and a manifest that names them all.
+// Package archive reads and writes the directory of a backup: one file for each
+// shard, one for the node's own entries, and a manifest that lists them all. It is
+// unrelated to the archive of a continuous backup, which package archiver manages.
 //
-// The manifest is written last, so a directory without one is a backup that
-// was never finished. It carries a checksum of itself, and size, SHA-256 and
-// number of entries of every file; so any change of any byte, a file that is
-// missing and a file too many are found, and each is reported by name. The
-// checksums are not keyed: they find damage and careless edits, not a forger
-// who computes them anew.
+// The manifest is written last, so a directory without one is an unfinished backup.
+// The manifest has its own checksum, and the size, SHA-256 and entry count of every
+// file. Any changed byte, missing file or extra file is therefore detected, and
+// reported by name. The checksums are not keyed: they detect corruption and careless
+// edits, but not an attacker who recomputes them.
 //
-// A manifest names files only in the one way in which the writer names them,
-// and all access goes through os.Root, so nothing outside of the directory
-// can be read or written, whatever a manifest says and whatever links the
-// directory has.
+// A manifest may list only the standard file names, and all access goes through
+// os.Root. So nothing outside the directory can be read or written, whatever the
+// manifest contains and whatever symbolic links the directory has.
 //
-// The package does not know what is in the files.
+// The package does not interpret the contents of the files.
 package archive

@@ -14,27 +14,28 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// encryptedFormat is the format of the manifest of an encrypted backup. It has that of
-// FormatVersion inside: in the clear, its digests would confirm a guess of the contents.
+// encryptedFormat is the manifest format of an encrypted backup. Such a manifest contains an ordinary one in encrypted form, because
+// plaintext digests would let an attacker confirm a guess at the contents.
 const encryptedFormat = 2
 
+// encryptedManifest is the manifest file of an encrypted backup.
 type encryptedManifest struct {
 	Format int `json:"format"`
-	// Created, Node and Cluster are those of the manifest, for lists of backups.
+	// Created, Node and Cluster repeat the fields of the inner manifest, so that backups can be listed without a key.
 	Created time.Time `json:"created,omitzero"`
 	Node    string    `json:"node,omitempty"`
 	Cluster string    `json:"cluster,omitempty"`
 
-	Key    []byte `json:"key"`    // wrapped
-	Sealed []byte `json:"sealed"` // a manifest of FormatVersion
-	// Others has the same key for the master keys of other nodes. Versions that do not know it pass over it.
+	Key    []byte `json:"key"`    // the key of the backup, wrapped with the master key of Node
+	Sealed []byte `json:"sealed"` // the encrypted inner manifest, which has FormatVersion
+	// Others holds the key of the backup, encrypted for the master keys of other nodes. Older releases ignore this field.
 	Others []cryptfs.SealedKey `json:"others,omitempty"`
 }
 
-// Keys are the key of a backup, in the forms in which its manifest has it.
+// Keys holds the encrypted forms of a backup's key, as they are stored in the manifest.
 type Keys struct {
-	Wrapped []byte              // by the node that has made the backup
-	Others  []cryptfs.SealedKey // for other nodes
+	Wrapped []byte              // wrapped with the master key of the node that created the backup
+	Others  []cryptfs.SealedKey // encrypted for the master keys of other nodes
 }
 
 // encode returns the manifest file.
@@ -66,7 +67,7 @@ func encryptManifest(m *Manifest, manifest, key []byte, keys Keys) ([]byte, erro
 	return e.encode()
 }
 
-// decodeEncrypted returns the manifest of an encrypted backup; nil if it is one in the clear.
+// decodeEncrypted decodes the manifest of an encrypted backup. It returns nil if the backup is not encrypted.
 func decodeEncrypted(data []byte) (*encryptedManifest, error) {
 	body, err := unseal(data)
 	if err != nil {
@@ -79,7 +80,7 @@ func decodeEncrypted(data []byte) (*encryptedManifest, error) {
 	return &m, nil
 }
 
-// open returns the key of the backup: that of the node that has made it, or of any other that it was sealed for.
+// open returns the key of the backup. unwrap may use the master key of the node that created it, or of any node in Others.
 func (m *encryptedManifest) open(unwrap Unwrap) (key []byte, err error) {
 	if unwrap == nil {
 		return nil, fmt.Errorf("%w: the backup is encrypted; provide a master key with --key-file or Encryption.Keys, or verify it on a node that has the key", base.ErrInvalid)
@@ -94,9 +95,9 @@ func (m *encryptedManifest) open(unwrap Unwrap) (key []byte, err error) {
 		if fault == nil {
 			return other, nil
 		}
-		if cryptfs.IsNoAnswer(fault) { // this may be the right key, whatever the others are
+		if cryptfs.IsNoAnswer(fault) { // an unavailable provider may have the right key, so this error takes precedence
 			err = fault
-		} else if !errors.Is(fault, base.ErrInvalid) && !cryptfs.IsNoAnswer(err) { // more than another master key
+		} else if !errors.Is(fault, base.ErrInvalid) && !cryptfs.IsNoAnswer(err) { // a failure other than a wrong master key
 			err = errors.Join(err, fault)
 		}
 		nodes = append(nodes, m.Others[i].Node)
@@ -104,7 +105,7 @@ func (m *encryptedManifest) open(unwrap Unwrap) (key []byte, err error) {
 	return nil, fmt.Errorf("%w; the backup can be opened with the master key of any of the nodes %q", err, nodes)
 }
 
-// decryptManifest returns the manifest of an encrypted backup and its key, or data as it is.
+// decryptManifest returns the inner manifest and the key of an encrypted backup. For an unencrypted one, it returns data and no key.
 func decryptManifest(data []byte, unwrap Unwrap) (manifest, key []byte, err error) {
 	m, err := decodeEncrypted(data)
 	if err != nil {
@@ -126,8 +127,8 @@ func decryptManifest(data []byte, unwrap Unwrap) (manifest, key []byte, err erro
 	return manifest, key, err
 }
 
-// Rekey gives the encrypted backup in dir other keys, in the place of all that it had. rewrap is called with its key,
-// and returns the new forms of that. Only the manifest is replaced, at once: after a crash it is the old or the new one.
+// Rekey replaces all master keys of the encrypted backup in dir. rewrap is called with the key of the backup, and returns its new
+// encrypted forms. Only the manifest changes, and it is replaced atomically.
 func Rekey(dir string, unwrap Unwrap, rewrap func(key []byte) (Keys, error)) error {
 	return changeKeys(dir, unwrap, func(key []byte, _ Keys) (Keys, error) { return rewrap(key) })
 }
@@ -171,7 +172,7 @@ func changeKeys(dir string, unwrap Unwrap, rewrap func(key []byte, old Keys) (Ke
 		return err
 	}
 	b := &Builder{dir: a.dir, root: a.root, create: createFile}
-	// The file is created exclusively, so it keeps other calls out.
+	// The temporary manifest is created exclusively, so it acts as a lock against concurrent calls. Remove it only if it is stale.
 	if left, err := a.root.Stat(manifestTemp); err == nil {
 		if time.Since(left.ModTime()).Abs() < rekeyTime {
 			return fmt.Errorf("%w: backup %s is being rekeyed, or was moments ago; retry in %v", base.ErrUnavailable, a.dir, rekeyTime)
@@ -180,7 +181,7 @@ func changeKeys(dir string, unwrap Unwrap, rewrap func(key []byte, old Keys) (Ke
 			return b.fault(manifestTemp, err)
 		}
 	}
-	// A key service may be slow. Keys that another call has removed meanwhile must not return.
+	// A key service may be slow, so check that the manifest is unchanged. Otherwise keys that another call has removed would return.
 	if now, err := a.root.ReadFile(ManifestName); err != nil {
 		return diskio.Typed("backup "+a.dir, err)
 	} else if !bytes.Equal(now, data) {
@@ -199,5 +200,5 @@ func errChanged(dir string) error {
 	return fmt.Errorf("%w: another call has changed backup %s, so this one changed nothing; retry", base.ErrUnavailable, dir)
 }
 
-// rekeyTime is the age from which on a temporary manifest is that of an attempt that has ended.
+// rekeyTime is the age from which a temporary manifest counts as left over from a failed attempt.
 const rekeyTime = 5 * time.Minute

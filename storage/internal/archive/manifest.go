@@ -11,8 +11,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// FormatVersion is the version of the manifest and of the layout of the
-// directory. It only ratchets, and every other one is refused.
+// FormatVersion is the version of the manifest and of the directory layout. It only increases, and any other version is rejected.
 const FormatVersion = 1
 
 // ManifestName is the name of the manifest within the directory.
@@ -30,12 +29,12 @@ const maxIDBytes = 256 // of a node or cluster id
 // Manifest describes a backup.
 type Manifest struct {
 	Format     int       `json:"format"`      // FormatVersion
-	DataFormat int       `json:"data_format"` // of what is in the files
+	DataFormat int       `json:"data_format"` // the format of the files' contents
 	Created    time.Time `json:"created"`     // when the snapshot was taken, UTC
-	Node       string    `json:"node"`        // that made it
-	Cluster    string    `json:"cluster"`     // "" if it was in none
+	Node       string    `json:"node"`        // the node that created the backup
+	Cluster    string    `json:"cluster"`     // "" for a standalone node
 	Shards     int       `json:"shards"`
-	Splittable bool      `json:"splittable,omitempty"` // as in the identity of the directory
+	Splittable bool      `json:"splittable,omitempty"` // see storage.Identity.Splittable
 	Files      []File    `json:"files"`                // by shard, the node's own last
 }
 
@@ -57,7 +56,7 @@ func FileName(shard base.ShardID) string {
 	return fmt.Sprintf("shard-%04d.stream", shard)
 }
 
-// shardOf returns the shard of the i-th file of a backup of so many shards.
+// shardOf returns the shard of file i in a backup with the given shard count.
 func shardOf(i, shards int) base.ShardID {
 	if i == shards {
 		return NodeShard
@@ -109,8 +108,8 @@ func isDigest(s string) bool {
 	return err == nil && len(raw) == sha256.Size && hex.EncodeToString(raw) == s
 }
 
-// The end of every manifest, of this and all later versions: the SHA-256 of
-// everything before it. It makes the whole file one JSON object.
+// Every manifest, in this and all later versions, ends with the SHA-256 of all preceding bytes, between these two strings. This
+// suffix also closes the JSON object, so the whole file is valid JSON.
 const (
 	sealStart = ",\n  \"checksum\": \"sha256:"
 	sealEnd   = "\"\n}\n"
@@ -133,14 +132,14 @@ func (m *Manifest) Encode() ([]byte, error) {
 	return data, nil
 }
 
+// seal appends the checksum suffix to the body of a manifest.
 func seal(body []byte) []byte {
 	sum := sha256.Sum256(body)
 	return fmt.Appendf(bytes.Clone(body), "%s%x%s", sealStart, sum, sealEnd)
 }
 
-// DecodeManifest decodes and checks a manifest file. The error wraps
-// ErrCorrupt if a single byte is not as Encode wrote it, and ErrInvalid if it
-// is intact but of another version.
+// DecodeManifest decodes and checks a manifest file. The error wraps ErrCorrupt if any byte differs from what Encode wrote, and
+// ErrInvalid if the manifest is intact but has a different version.
 func DecodeManifest(data []byte) (Manifest, error) {
 	body, err := unseal(data)
 	if err != nil {
@@ -167,13 +166,13 @@ func DecodeManifest(data []byte) (Manifest, error) {
 	if err != nil {
 		return Manifest{}, corrupt("%v", err)
 	}
-	if !bytes.Equal(again, data) { // such as a key that comes twice
+	if !bytes.Equal(again, data) { // for example, because of a duplicate JSON key
 		return Manifest{}, corrupt("it is not in canonical manifest form")
 	}
 	return m, nil
 }
 
-// unseal returns what is before the checksum, if that is right.
+// unseal verifies the checksum at the end of a manifest file, and returns the bytes before it.
 func unseal(data []byte) ([]byte, error) {
 	switch {
 	case len(data) > MaxManifestBytes:
@@ -188,7 +187,7 @@ func unseal(data []byte) ([]byte, error) {
 	return body, nil
 }
 
-// corrupt returns the error of a damaged manifest; it names the file.
+// corrupt returns the error for a corrupt manifest, including the file's name.
 func corrupt(format string, args ...any) error {
 	return fmt.Errorf("%w: %s: %s", base.ErrCorrupt, ManifestName, fmt.Sprintf(format, args...))
 }

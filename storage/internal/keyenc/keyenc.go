@@ -1,18 +1,18 @@
 // Package keyenc maps keys of the cache to the keys of the storage engine.
 //
-// A physical key is
+// An engine key, also called a physical key, is
 //
 //	[shard u16 BE][space byte][rest]
 //
-// so that everything of one shard is one range, and everything of one space
-// of it a smaller one. In the record space, rest is the primary with 0x00
-// escaped as 0x00 0xFF, the terminator 0x00 0x01, and the raw secondary.
-// Bytewise order of such keys is exactly base.Key.Compare. In the expiry
-// space that is preceded by the expiry time as u64 BE, and in the change space
-// by the version. In the other spaces, rest is whatever the owner of the space writes.
+// so each shard is one contiguous range, and each space of a shard a range within it.
+// In the record space, rest is the primary with 0x00 escaped as 0x00 0xFF, then the
+// terminator 0x00 0x01, then the unescaped secondary. The byte order of these keys
+// matches base.Key.Compare exactly. In the expiry space, the same encoding follows the
+// expiry time as u64 BE, and in the change space it follows the version. In the other
+// spaces, the owner of the space defines rest.
 //
-// The mapping is part of the storage format: it is held by golden bytes and
-// never changes for a space that exists.
+// The mapping is part of the storage format. Golden bytes in the tests fix it, and it
+// never changes for an existing space.
 package keyenc
 
 import (
@@ -25,28 +25,26 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Space is the byte that separates the kinds of data of one shard. The gaps
-// leave room for spaces that must sort between others. No space is 0x00 or
-// 0xFF: those bound the range of a shard.
+// Space is the byte that separates the kinds of data in a shard. The values leave gaps for future spaces that must sort between
+// existing ones. No space is 0x00 or 0xFF, which are the bounds of a shard's range.
 type Space byte
 
 // The spaces of a shard.
 const (
-	SpaceMeta    Space = 0x10 // applied index, clock, dedupe heads
+	SpaceMeta    Space = 0x10 // the state machine's applied index, clock and deduplication state
 	SpaceRecord  Space = 0x20 // the values
-	SpaceLock    Space = 0x30 // transaction intents
+	SpaceLock    Space = 0x30 // locks and pending writes of prepared transactions
 	SpaceTxn     Space = 0x40 // transaction records
-	SpaceRequest Space = 0x50 // exactly-once results
-	SpaceExpiry  Space = 0x60 // which records expire when
+	SpaceRequest Space = 0x50 // results of requests, kept so that a retry is applied only once
+	SpaceExpiry  Space = 0x60 // the index of records by expiry time
 	SpaceHistory Space = 0x70 // reserved
-	SpaceChange  Space = 0x80 // changes in the order of their versions; the last space
+	SpaceChange  Space = 0x80 // the watch history, in version order; must be the last space
 )
 
-// PrefixLen is the length of the prefix that every physical key has.
+// PrefixLen is the length of the prefix, shard and space, that every engine key has.
 const PrefixLen = 3
 
-// ExpiryPrefixLen is the length of everything in front of the key in an
-// expiry entry.
+// ExpiryPrefixLen is the length of the prefix and the expiry time, which precede the record's key in an expiry entry.
 const ExpiryPrefixLen = PrefixLen + 8
 
 const (
@@ -63,22 +61,22 @@ func AppendPrefix(buf []byte, shard base.ShardID, space Space) []byte {
 	return append(buf, byte(shard>>8), byte(shard), byte(space))
 }
 
-// AppendShardStart appends the smallest physical key that a shard can have.
+// AppendShardStart appends the smallest engine key that a shard can have.
 func AppendShardStart(buf []byte, shard base.ShardID) []byte {
 	return append(buf, byte(shard>>8), byte(shard), 0x00)
 }
 
-// AppendShardEnd appends a bound after every physical key of a shard.
+// AppendShardEnd appends a bound after every engine key of a shard.
 func AppendShardEnd(buf []byte, shard base.ShardID) []byte {
 	return append(buf, byte(shard>>8), byte(shard), 0xFF)
 }
 
-// RecordKeyLen returns the length of the physical key of a record.
+// RecordKeyLen returns the length of the engine key of a record.
 func RecordKeyLen(key base.Key) int {
 	return PrefixLen + encodedLen(key)
 }
 
-// ExpiryKeyLen returns the length of the physical key of an expiry entry.
+// ExpiryKeyLen returns the length of the engine key of an expiry entry.
 func ExpiryKeyLen(key base.Key) int {
 	return ExpiryPrefixLen + encodedLen(key)
 }
@@ -87,9 +85,8 @@ func encodedLen(key base.Key) int {
 	return len(key.Primary) + strings.Count(key.Primary, "\x00") + 2 + len(key.Secondary)
 }
 
-// AppendRecordKey appends the physical key of a record, or of a bound of a range, so that for every key k
-// k.Compare(bound) has the sign of comparing the physical keys. A bound may hold any bytes and be longer than a
-// key may.
+// AppendRecordKey appends the engine key of a record, or of a range bound. A bound may contain any bytes and may exceed the length
+// limits of keys. The encoding preserves the order of Key.Compare, for bounds as well as for valid keys.
 func AppendRecordKey(buf []byte, shard base.ShardID, key base.Key) []byte {
 	return appendKey(AppendPrefix(buf, shard, SpaceRecord), key)
 }
@@ -103,7 +100,7 @@ func AppendRangeEnd(buf []byte, shard base.ShardID, end base.Key) []byte {
 	return AppendRecordKey(buf, shard, end)
 }
 
-// AppendExpiryKey appends the physical key of the expiry entry of a record
+// AppendExpiryKey appends the engine key of the expiry entry of a record
 // that expires at the given time in microseconds.
 func AppendExpiryKey(buf []byte, shard base.ShardID, at uint64, key base.Key) []byte {
 	buf = AppendPrefix(buf, shard, SpaceExpiry)
@@ -111,10 +108,10 @@ func AppendExpiryKey(buf []byte, shard base.ShardID, at uint64, key base.Key) []
 	return appendKey(buf, key)
 }
 
-// ChangeKeyLen returns the length of the physical key of a change.
+// ChangeKeyLen returns the length of the engine key of a change.
 func ChangeKeyLen(key base.Key) int { return PrefixLen + 8 + encodedLen(key) }
 
-// AppendChangeKey appends the physical key of a change. key may be the bound of a range.
+// AppendChangeKey appends the engine key of a change. key may be the bound of a range.
 func AppendChangeKey(buf []byte, shard base.ShardID, version base.Version, key base.Key) []byte {
 	return appendKey(AppendChangeBound(buf, shard, version), key)
 }
@@ -124,7 +121,7 @@ func AppendChangeBound(buf []byte, shard base.ShardID, version base.Version) []b
 	return binary.BigEndian.AppendUint64(AppendPrefix(buf, shard, SpaceChange), uint64(version))
 }
 
-// DecodeChangeKey splits the physical key of a change. The key's strings are copies.
+// DecodeChangeKey splits the engine key of a change. The key's strings are copies.
 func DecodeChangeKey(phys []byte) (version base.Version, key base.Key, err error) {
 	version, bound, err := SplitChangeKey(phys)
 	if err != nil {
@@ -134,7 +131,7 @@ func DecodeChangeKey(phys []byte) (version base.Version, key base.Key, err error
 	return version, key, err
 }
 
-// SplitChangeKey is DecodeChangeKey that leaves the key in the form of AppendBound, and copies nothing.
+// SplitChangeKey is like DecodeChangeKey, but copies nothing, and returns the key in the encoding of AppendBound.
 func SplitChangeKey(phys []byte) (version base.Version, bound []byte, err error) {
 	_, space, body, err := SplitPrefix(phys)
 	if err != nil {
@@ -146,13 +143,13 @@ func SplitChangeKey(phys []byte) (version base.Version, bound []byte, err error)
 	return base.Version(binary.BigEndian.Uint64(body)), body[8:], nil
 }
 
-// BoundLen returns the length of the bound of a range in the form of AppendBound.
+// BoundLen returns the number of bytes that AppendBound appends.
 func BoundLen(bound base.Key) int { return encodedLen(bound) }
 
-// AppendBound appends the bound of a range as it stands in physical keys.
+// AppendBound appends a key or range bound in the encoding that engine keys use, without their prefix.
 func AppendBound(buf []byte, bound base.Key) []byte { return appendKey(buf, bound) }
 
-// DecodeBound is the inverse of AppendBound. A bound may be no valid key.
+// DecodeBound is the inverse of AppendBound. The result need not be a valid key.
 func DecodeBound(body []byte) (base.Key, error) {
 	n := EncodedPrimaryLen(body)
 	if n == 0 {
@@ -178,12 +175,12 @@ func appendKey(buf []byte, key base.Key) []byte {
 	return append(buf, key.Secondary...)
 }
 
-// Shard returns the shard of a physical key that has a prefix.
+// Shard returns the shard of an engine key, which must be at least as long as the prefix.
 func Shard(phys []byte) base.ShardID {
 	return base.ShardID(binary.BigEndian.Uint16(phys))
 }
 
-// SplitPrefix splits a physical key into shard, space and rest.
+// SplitPrefix splits an engine key into shard, space and rest.
 func SplitPrefix(phys []byte) (base.ShardID, Space, []byte, error) {
 	if len(phys) < PrefixLen {
 		return 0, 0, nil, fmt.Errorf("%w: %d bytes, shorter than the prefix", ErrMalformed, len(phys))
@@ -191,9 +188,8 @@ func SplitPrefix(phys []byte) (base.ShardID, Space, []byte, error) {
 	return Shard(phys), Space(phys[2]), phys[PrefixLen:], nil
 }
 
-// EncodedPrimaryLen returns how many bytes the primary and its terminator
-// take at the front of body, which is a physical record key without its
-// prefix; 0 if body has no terminator or a broken escape.
+// EncodedPrimaryLen returns the length of the encoded primary and its terminator at the start of body, which is a record's engine
+// key without its prefix. It returns 0 if body has no terminator or an invalid escape.
 func EncodedPrimaryLen(body []byte) int {
 	for i := 0; ; {
 		at := bytes.IndexByte(body[i:], escape)
@@ -211,8 +207,7 @@ func EncodedPrimaryLen(body []byte) int {
 	}
 }
 
-// AppendPrimary appends the primary that encoded stands for; encoded is what
-// EncodedPrimaryLen measured, terminator included.
+// AppendPrimary decodes a primary and appends it. encoded includes the terminator, as measured by EncodedPrimaryLen.
 func AppendPrimary(buf, encoded []byte) []byte {
 	encoded = encoded[:len(encoded)-2]
 	if bytes.IndexByte(encoded, escape) < 0 {
@@ -227,7 +222,7 @@ func AppendPrimary(buf, encoded []byte) []byte {
 	return buf
 }
 
-// DecodeRecordKey splits a physical record key. The key's strings are copies.
+// DecodeRecordKey splits a record's engine key. The key's strings are copies.
 func DecodeRecordKey(phys []byte) (base.ShardID, base.Key, error) {
 	shard, space, body, err := SplitPrefix(phys)
 	if err != nil {
@@ -240,7 +235,7 @@ func DecodeRecordKey(phys []byte) (base.ShardID, base.Key, error) {
 	return shard, key, err
 }
 
-// DecodeExpiryKey splits the physical key of an expiry entry. The key's
+// DecodeExpiryKey splits the engine key of an expiry entry. The key's
 // strings are copies.
 func DecodeExpiryKey(phys []byte) (shard base.ShardID, at uint64, key base.Key, err error) {
 	shard, space, body, err := SplitPrefix(phys)

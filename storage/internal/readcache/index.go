@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// A slot has, from the top: 16 bits of a hash, a count of recent reads, and the position of a record plus one. An empty slot is 0.
+	// From the highest bit, a slot holds a tag (16 bits of the key's hash), a count of recent reads, and the record's position plus
+	// one. An empty slot is 0.
 	tagShift     = 48
 	readsShift   = 46
 	oneRead      = 1 << readsShift
@@ -16,12 +17,12 @@ const (
 	// bucketSlots fill one cache line.
 	bucketSlots = 8
 	bucketBytes = bucketSlots * 8
-	// An index allocates pageBuckets at a time, and starts with at most 1<<startBits.
+	// An index allocates pageBuckets buckets at a time, and starts with at most 1<<startBits buckets.
 	pageBuckets = 32
 	startBits   = 5
 )
 
-// slot is the entry of a live record in an index. Readers count their reads in it while they share the lock of the ring.
+// slot is the index entry of a live record. It is atomic because readers count their reads in it under the ring's read lock.
 type slot struct{ atomic.Uint64 }
 
 func (s *slot) empty() bool { return s.Load() == 0 }
@@ -34,7 +35,7 @@ func (s *slot) set(hash uint64, reads int, at position) {
 	s.Store(hash>>tagShift<<tagShift | uint64(reads)<<readsShift | uint64(at+1))
 }
 
-// countRead writes nothing for a record that is known to be hot.
+// countRead increments the read count. Once the count is at its maximum it writes nothing, so hot records cause no contention.
 func (s *slot) countRead() {
 	if old := s.Load(); old>>readsShift&maxReads < maxReads {
 		s.CompareAndSwap(old, old+oneRead)
@@ -79,21 +80,21 @@ func (b *bucket) used() (slots int) {
 // take moves a slot of another bucket into this one, which must have room.
 func (b *bucket) take(s *slot) { b.coldest().Store(s.Swap(0)) }
 
-// index is a hash table without overflow: a record that finds its bucket full replaces another one.
+// index is a hash table without overflow buckets: a record whose bucket is full replaces another record.
 //
-// It grows and shrinks by one bucket at a time, by linear hashing. A round of growth splits each of the buckets that it began with.
-// The last round ends at maxBuckets, so that all buckets of a full index get the same share of the keys.
+// It grows and shrinks by one bucket at a time, using linear hashing. Each round of growth splits every bucket that existed when the
+// round began. The last round ends exactly at maxBuckets, so that all buckets of a full index get an equal share of the keys.
 type index struct {
 	minBuckets int
 	maxBuckets int // minBuckets times a power of two
 
 	pages     [][]bucket
 	pageBytes int
-	buckets   int // 0 until start
-	round     int // the buckets with which this round began
+	buckets   int // the current number of buckets; 0 until start is called
+	round     int // the number of buckets at the start of the current round
 }
 
-// init sets the limit, which it rounds up a little.
+// init empties the index and sets its maximum number of buckets, which it may round up slightly.
 func (x *index) init(maxBuckets int) {
 	rounds := max(bits.Len(uint(maxBuckets))-startBits, 0)
 	minBuckets := (maxBuckets-1)>>rounds + 1
@@ -102,7 +103,7 @@ func (x *index) init(maxBuckets int) {
 
 func (x *index) allocated() int { return x.pageBytes + cap(x.pages)*sliceBytes }
 
-// mostAllocated returns about what the index allocates at its limit.
+// mostAllocated returns the approximate memory size of the index at its maximum number of buckets.
 func (x *index) mostAllocated() int {
 	return x.maxBuckets*bucketBytes + (x.maxBuckets/pageBuckets+1)*sliceBytes
 }
@@ -112,7 +113,7 @@ func (x *index) at(number int) *bucket {
 }
 
 func (x *index) bucket(hash uint64) *bucket {
-	const hashBits = 32 // just below those that are in the slots
+	const hashBits = 32 // the bits directly below the slot's tag
 	number := int(uint32(hash>>(tagShift-hashBits)) % uint32(2*x.round))
 	if number >= x.buckets { // not split yet
 		number -= x.round

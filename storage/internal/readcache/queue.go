@@ -6,27 +6,27 @@ import (
 )
 
 const (
-	// A position has the number of a page, which wraps around, and below it an offset in that page.
+	// A position holds a page number, which wraps around, and in its low bits an offset within that page.
 	pageOffsetBits = 16
 	pageNumberMask = 1<<29 - 1
 	maxPageBytes   = 1 << pageOffsetBits
-	// A new page takes about one in pageShare of the live bytes, and at least minPageBytes unless the whole queue is tiny.
+	// A new page has about 1/pageShare of the live bytes, and at least minPageBytes unless the whole queue is tiny.
 	pageShare    = 16
 	minPageBytes = 1 << 10
-	// maxSparePages of the largest size hold the largest value.
+	// maxSparePages limits the spare pages. This many pages of the maximum size can hold the largest value.
 	maxSparePages = 64
-	// minTablePages is the smallest length of the table of pages, whose entries take sliceBytes.
+	// minTablePages is the minimum length of the page table. sliceBytes is the size of one of its entries, a slice header.
 	minTablePages = 8
 	sliceBytes    = 24
 )
 
-// position is the place of a byte in a queue. It stays valid until that byte is removed.
+// position identifies a byte in a queue. It stays valid until that byte is removed.
 type position uint64
 
 // queue is a first-in, first-out queue of bytes. It grows and shrinks by one page at a time, and never moves its contents to do so.
 type queue struct {
 	largestPage int
-	pageSize    int // of the next page
+	pageSize    int // the size of the next page to be added
 
 	table  [][]byte // the pages in use, by their number modulo its length, which is a power of two
 	first  int      // the number of the oldest page
@@ -36,16 +36,17 @@ type queue struct {
 	length int
 
 	spare     [][]byte // emptied pages, which keep a queue of steady length from allocating
-	pageBytes int      // of the pages in use and the spare ones
+	pageBytes int      // the total size of the pages in use and the spare pages
 }
 
-// init chooses the size of pages at which the table and the two partly used pages waste about equally little of a limit.
+// init empties the queue, and chooses the maximum page size for a queue of at most limit bytes. It balances the memory of the page
+// table against the unused parts of the first and last page.
 func (q *queue) init(limit int) {
 	aboutRoot := 1 << (bits.Len(uint(limit)) / 2)
 	*q = queue{largestPage: max(min(4*aboutRoot, limit/pageShare, maxPageBytes), 1)}
 }
 
-// suit sizes the next pages for so many live bytes.
+// suit sets the size of future pages to suit the given number of live bytes.
 func (q *queue) suit(live int) {
 	powerOfTwo := 1 << (bits.Len(uint(max(live/pageShare, minPageBytes))) - 1)
 	q.pageSize = min(powerOfTwo, q.largestPage)
@@ -59,7 +60,7 @@ func (q *queue) allocated() int { return q.pageBytes + q.tableBytes() }
 // overhead returns how much more than its length the queue may have to allocate.
 func (q *queue) overhead() int { return 2*q.largestPage + q.tableBytes() }
 
-// mostOverhead returns about the overhead of a queue that has reached its limit.
+// mostOverhead returns the approximate overhead of a queue that has reached its limit.
 func (q *queue) mostOverhead(limit int) int {
 	return 2*q.largestPage + 2*(limit/q.largestPage)*sliceBytes
 }
@@ -108,8 +109,8 @@ func (q *queue) discard(n int) {
 	}
 }
 
-// prefetch loads a page into the processor's cache. These loads overlap, while those of a sweep wait for one another, because each
-// header says where the next one is. It saves a quarter of the time of a rewrite.
+// prefetch loads a page into the CPU cache. Its loads run in parallel, whereas those of the ring's sweep must wait for each other,
+// because each record header determines the offset of the next. Prefetching saves a quarter of the time of rewriting a record.
 func prefetch(page []byte) {
 	const cacheLine = 64
 	var sum byte
@@ -119,7 +120,7 @@ func prefetch(page []byte) {
 	runtime.KeepAlive(sum)
 }
 
-// rotate moves the oldest n bytes to the end, and returns their new position. It reuses each page as soon as it has left it.
+// rotate moves the oldest n bytes to the end, and returns their new position. It reuses each page as soon as that page is empty.
 func (q *queue) rotate(n int) position {
 	at := q.end()
 	for n > 0 {
@@ -133,7 +134,7 @@ func (q *queue) rotate(n int) position {
 	return at
 }
 
-// seal gives up the rest of the newest page, so that the page is freed as soon as its contents have been removed.
+// seal truncates the newest page to its used part, so that the page is freed as soon as its current contents are removed.
 func (q *queue) seal() {
 	if q.free == 0 {
 		return
@@ -192,7 +193,7 @@ func (q *queue) takeSpare() []byte {
 	return page
 }
 
-// resizeTable gives the table the smallest length that has room for another page.
+// resizeTable resizes the page table to the smallest length that has room for another page.
 func (q *queue) resizeTable() {
 	table := make([][]byte, max(1<<bits.Len(uint(q.pages)), minTablePages))
 	for number := q.first; number < q.first+q.pages; number++ {
@@ -205,7 +206,7 @@ func (q *queue) resizeTable() {
 type cursor struct {
 	queue *queue
 	page  int
-	rest  []byte // of that page
+	rest  []byte // the bytes of that page from the cursor on
 }
 
 func (q *queue) at(p position) cursor {
@@ -221,7 +222,7 @@ func (c *cursor) position() position {
 	return positionOf(c.page, len(*c.queue.page(c.page))-len(c.rest))
 }
 
-// next passes and returns the next n bytes, or as many of them as are in one page.
+// next returns the next n bytes, or as many of them as are in one page, and advances the cursor past them.
 func (c *cursor) next(n int) []byte {
 	if len(c.rest) == 0 {
 		c.page++
@@ -256,7 +257,7 @@ func (c *cursor) writeString(from string) {
 	}
 }
 
-// matches reports whether the next bytes are those of want, and passes them if they are.
+// matches reports whether the next bytes equal want. If so, the cursor ends up after them.
 func (c *cursor) matches(want string) bool {
 	for len(want) > 0 {
 		part := c.next(len(want))

@@ -11,37 +11,33 @@ import (
 	"github.com/distributedcache/cache/storage/internal/records"
 )
 
-// Cache keeps hot records above the engine. A nil Cache caches
-// nothing.
+// Cache keeps hot records in front of the storage engine. A nil Cache caches nothing.
 //
-// It must never show a version older than one that a finished read or write
-// has shown. Keys hash to stripes. A write marks the stripes of its keys as
-// pending before it becomes visible in the engine, and clears the mark after
-// it has updated the cache; readers pass the cache by while their stripe is
-// pending. A reader that missed may insert what it read from the engine only
-// if no write touched the stripe since before it read.
+// It must never return a version older than one that a completed read or write has seen. To ensure this, keys are hashed to stripes.
+// A write marks the stripes of its keys as pending before it becomes visible in the engine, and clears the marks after it has updated
+// the cache. Readers bypass the cache while their stripe is pending. After a miss, a reader may insert the record from the engine only
+// if no write has touched the stripe since before its read.
 //
-// A snapshot may use the cache in the same way, for a stripe that no write has
-// touched since before the snapshot was taken.
+// A snapshot may use the cache in the same way, for any stripe that no write has touched since before the snapshot was taken.
 type Cache struct {
 	rings      [ringCount]ring
 	seed       maphash.Seed
 	stripes    []stripe
-	doorkeeper doorkeeper   // decides once the cache has been full
-	unused     atomic.Int64 // bytes that were never taken or were freed by a removal; a first miss inserts while there are any
-	maxBytes   int          // of one record that is worth caching
+	doorkeeper doorkeeper   // decides which keys are admitted, once unused is exhausted
+	unused     atomic.Int64 // bytes never used, or freed by a removal; while it is positive, a key is inserted on its first miss
+	maxBytes   int          // the size of the largest value that is cached
 
 	_     [64]byte      // keeps the writes to clock off the cache line of the fields that readers use
-	clock atomic.Uint64 // counts the ends of writes to all stripes
+	clock atomic.Uint64 // a logical clock, advanced each time a write to any stripe ends
 }
 
-// Moment is a point in the order of writes.
+// Moment is a reading of the cache's logical clock: a point in the order of writes.
 type Moment uint64
 
 // Latest is after all writes.
 const Latest Moment = math.MaxUint64
 
-// Now returns a moment such that the engine shows all writes that ended up to it.
+// Now returns the current moment. All writes that have ended by that moment are visible in the engine.
 func (c *Cache) Now() Moment {
 	if c == nil {
 		return 0
@@ -58,28 +54,27 @@ type Entry struct {
 }
 
 const (
-	// ringCount lets writers work side by side.
+	// ringCount is the number of independently locked parts of the cache, which lets writers work in parallel.
 	ringCount = 16
-	// stripeCount makes it rare that two keys of one batch share a stripe; a
-	// stripe takes one cache line.
+	// stripeCount is large enough that two keys of one batch rarely share a stripe. Each stripe takes one cache line.
 	stripeCount = 4096
-	// maxEntryShare: a record larger than the cache divided by this would
-	// push out too many others.
+	// A value larger than 1/maxEntryShare of the cache is not cached, because it would evict too many other records.
 	maxEntryShare = 64
 )
 
 // stripe guards the cache entries of the keys that hash to it.
 type stripe struct {
 	mu sync.Mutex
-	// pending counts writes between their begin and their end; seq is the clock
-	// at the last end. Both change only under mu; pending is also read without.
+	// pending counts the writes that have begun and not ended. seq is the value of Cache.clock when the last write ended. Both
+	// change only under mu, but may be read without it.
 	pending atomic.Int32
 	seq     atomic.Uint64
 	misses  atomic.Int64
 	_       [32]byte // to a full cache line
 }
 
-// changedAfter reports whether a write has begun or ended since the stripe had a seq. An end sets seq before it lowers pending.
+// changedAfter reports whether a write is pending, or has ended since st.seq had the given value. A write that ends sets seq before
+// it decrements pending, so no write is missed.
 func (st *stripe) changedAfter(seq uint64) bool {
 	return st.pending.Load() != 0 || st.seq.Load() != seq
 }
@@ -99,7 +94,7 @@ func New(maxBytes int64) *Cache {
 	return c
 }
 
-// SetLimit changes the size of the cache, to between an eighth of what New was given and all of that.
+// SetLimit changes the size limit of the cache. maxBytes should be between an eighth of the size given to New and that full size.
 func (c *Cache) SetLimit(maxBytes int64) {
 	for i := range c.rings {
 		for !c.rings[i].approachLimit(maxBytes / ringCount) {
@@ -107,7 +102,7 @@ func (c *Cache) SetLimit(maxBytes int64) {
 	}
 }
 
-// Close gives the memory of the records back.
+// Close frees the memory of the records.
 func (c *Cache) Close() {
 	if c == nil {
 		return
@@ -118,8 +113,8 @@ func (c *Cache) Close() {
 }
 
 func (c *Cache) hash(shard base.ShardID, key base.Key) uint64 {
-	// The two hashes are combined as boost does, so that swapping or
-	// splitting the levels elsewhere gives another hash.
+	// The two hashes are combined like in boost::hash_combine, so that swapping the primary and the secondary, or moving the boundary
+	// between them, changes the result.
 	h := maphash.String(c.seed, key.Primary)
 	h ^= maphash.String(c.seed, key.Secondary) + 0x9e3779b97f4a7c15 + h<<6 + h>>2
 	return h + uint64(shard)
@@ -129,19 +124,19 @@ func (c *Cache) stripe(hash uint64) *stripe { return &c.stripes[hash%stripeCount
 
 func (c *Cache) ring(hash uint64) *ring { return &c.rings[hash/stripeCount%ringCount] }
 
-// Ticket is what a reader that missed needs to insert what it reads next.
+// Ticket is returned with a miss, and lets the reader pass the record that it then reads from the engine to Offer.
 type Ticket struct {
 	hash uint64
 	seq  uint64
-	ok   bool // inserting may be possible
+	ok   bool // false if the record must not be inserted
 }
 
-// Get looks a key up. On a miss, the Ticket goes to Offer.
+// Get looks up a key. After a miss, pass the Ticket to Offer.
 func (c *Cache) Get(shard base.ShardID, key base.Key, withValue bool) (Entry, Ticket) {
 	return c.GetAt(Latest, shard, key, withValue)
 }
 
-// GetAt is Get for a snapshot that was taken after a moment. It misses if the key may have changed since.
+// GetAt is like Get, for a snapshot that was taken after the moment at. It misses if the key may have changed since that moment.
 func (c *Cache) GetAt(at Moment, shard base.ShardID, key base.Key, withValue bool) (Entry, Ticket) {
 	if c == nil {
 		return Entry{}, Ticket{}
@@ -170,8 +165,8 @@ func (c *Cache) GetAt(at Moment, shard base.ShardID, key base.Key, withValue boo
 	return Entry{}, Ticket{hash: hash, seq: seq, ok: true}
 }
 
-// Offer inserts what a reader found in the engine after Get had missed. It
-// copies the value if it wants it.
+// Offer inserts a copy of a record that a reader found in the engine after a miss. It does nothing if the key was not admitted, the
+// value is too large, or a write may have changed the record since the miss.
 func (c *Cache) Offer(t Ticket, shard base.ShardID, key base.Key, rec records.Record) {
 	if !t.ok || len(rec.Value) > c.maxBytes {
 		return
@@ -181,18 +176,17 @@ func (c *Cache) Offer(t Ticket, shard base.ShardID, key base.Key, rec records.Re
 	defer st.mu.Unlock()
 	if !st.changedAfter(t.seq) {
 		c.ring(t.hash).set(address{t.hash, shard, key}, rec.Head(), rec.Value, true)
-		if c.unused.Load() > 0 { // otherwise an eviction makes room
+		if c.unused.Load() > 0 { // otherwise the record has displaced others
 			c.unused.Add(-int64(headerBytes + key.Bytes() + len(rec.Value)))
 		}
 	}
 }
 
-// Touch is one record that a batch writes.
+// Touch describes one record that a batch writes or deletes.
 type Touch struct {
 	Key   base.Key
 	Shard base.ShardID
-	// The record's value lies at Off in the batch; Deleted says that there is
-	// none.
+	// Off and Len locate the record's value in the encoded batch. They are unused if Deleted is set.
 	Off, Len int
 	Head     records.Head
 	Deleted  bool
@@ -218,8 +212,8 @@ func (c *Cache) Begin(touched []Touch) {
 	}
 }
 
-// End updates the entries of the touched records, whose values lie in repr,
-// and makes them readable again. applied says that the engine shows them.
+// End updates the entries of the touched records, and makes them readable again. repr is the encoded batch, which contains their
+// values. applied is whether the batch became visible in the engine. If not, the entries are removed.
 func (c *Cache) End(touched []Touch, repr []byte, applied bool) {
 	if c == nil {
 		return
@@ -233,8 +227,8 @@ func (c *Cache) endOne(t *Touch, repr []byte, applied bool) {
 	st := c.stripe(t.hash)
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	// Another write overlapped if it is still pending or has ended since; in
-	// which order the engine took the two is unknown, so the entry goes.
+	// Another write to the stripe overlapped with this one if it is still pending, or has ended since Begin. The order in which the
+	// engine applied the two is then unknown, so the entry is removed.
 	alone := st.pending.Load() == 1 && st.seq.Load() == t.seq
 	a := address{t.hash, t.Shard, t.Key}
 	if alone && applied && !t.Deleted && t.Len <= c.maxBytes && t.Off+t.Len <= len(repr) {
@@ -259,7 +253,7 @@ func (c *Cache) Remove(shard base.ShardID, key base.Key) {
 	}
 }
 
-// RemoveIf drops the entries that stale selects. It visits every entry. Call it between BeginAll and EndAll.
+// RemoveIf removes the entries for which stale returns true. It visits every entry. Call it between BeginAll and EndAll.
 func (c *Cache) RemoveIf(stale func(shard base.ShardID, key base.Key) bool) {
 	if c == nil {
 		return
@@ -315,7 +309,7 @@ func (c *Cache) EndAll() {
 	}
 }
 
-// Stats adds the number of entries, the memory that is allocated for them, and how often the cache had an answer.
+// Stats fills in the read cache's entry count, allocated memory, hits and misses.
 func (c *Cache) Stats(to *base.StorageStats) {
 	if c == nil {
 		return

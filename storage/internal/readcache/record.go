@@ -12,7 +12,7 @@ const (
 	headerBytes = 35
 )
 
-// header is the start of a record in a ring, which the primary, the secondary and the value follow:
+// header is the fixed-size start of a record in a ring. The primary, the secondary and the value follow it. Its layout is:
 //
 //	version u64 | expiry u64 | hash u64 | value length u32 | primary length, secondary length, shard u16 | live u8
 type header [headerBytes]byte
@@ -24,7 +24,7 @@ type address struct {
 	key   base.Key
 }
 
-// fill describes a live record.
+// fill sets all fields of the header, and marks the record as live.
 func (h *header) fill(a address, head records.Head, valueBytes int) {
 	h.setHead(head)
 	binary.LittleEndian.PutUint64(h[16:], a.hash)
@@ -60,7 +60,8 @@ func (h *header) size() int {
 	return headerBytes + h.primaryBytes() + h.secondaryBytes() + h.valueBytes()
 }
 
-// header passes the header of a record, and returns it. The result is the one in the queue, or a copy in buffer if that spans pages.
+// header reads the header of a record and advances the cursor. The result points into the queue, unless the header spans two pages.
+// In that case it is a copy in buffer.
 func (c *cursor) header(buffer *header) *header {
 	if len(c.rest) < headerBytes {
 		c.read(buffer[:])
@@ -71,13 +72,13 @@ func (c *cursor) header(buffer *header) *header {
 	return h
 }
 
-// matchesKey reports whether a record, whose header the cursor has just passed, has an address. If so, it passes the key.
+// matchesKey reports whether the record whose header h the cursor has just read has the address a. If so, it advances past the key.
 func (c *cursor) matchesKey(h *header, a address) bool {
 	sameLengths := h.primaryBytes() == len(a.key.Primary) && h.secondaryBytes() == len(a.key.Secondary)
 	return sameLengths && h.shard() == a.shard && c.matches(a.key.Primary) && c.matches(a.key.Secondary)
 }
 
-// clone passes the next n bytes, and returns a copy of them.
+// clone returns a copy of the next n bytes, and advances the cursor.
 func (c *cursor) clone(n int) []byte {
 	if n <= len(c.rest) {
 		copied := records.Clone(c.rest[:n])
@@ -89,7 +90,7 @@ func (c *cursor) clone(n int) []byte {
 	return copied
 }
 
-// text passes the next n bytes, and returns them as a string.
+// text returns the next n bytes as a string, and advances the cursor.
 func (c *cursor) text(n int) string {
 	if n <= len(c.rest) {
 		text := string(c.rest[:n])

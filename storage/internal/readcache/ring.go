@@ -10,38 +10,39 @@ import (
 )
 
 const (
-	// bytesPerSlot is the smallest average size of records that can fill a ring.
+	// bytesPerSlot is the ring's memory per index slot. With smaller records on average, the index fills up before the queue.
 	bytesPerSlot = 160
-	// maxRingBytes is what the 32 bits of a hash that choose a bucket can address.
+	// maxRingBytes is the largest ring whose buckets can be addressed with 32 bits of the hash.
 	maxRingBytes = min(1<<39, math.MaxInt/maxSlack)
 	// A ring allocates at most maxSlack times its live records, plus minRingBytes and its index.
 	maxSlack     = 4
 	minRingBytes = 5 << 10
-	// While a ring is less than minLivePercent live, each byte that dies pays for sweeping compactionPace bytes. The sweep then gets
-	// around before the ring is 3.4 times as long as its live records.
+	// While a ring is less than minLivePercent live, compactionPace bytes are swept for each byte that dies. The sweep then
+	// completes a full cycle before the queue grows to 3.4 times the size of its live records.
 	minLivePercent = 40
 	compactionPace = 10
 	// The index has between one and indexSlack buckets for each record, unless it has reached a limit.
 	indexSlack = 2
 
-	// Work is counted in bytes copied. Visiting a record costs recordWork besides, because it misses the processor's cache.
+	// Work is measured in bytes copied. Visiting a record counts as recordWork more, because it misses the CPU cache.
 	recordWork = 512
-	// An insert may spend searchWork, which is about 200 small records, on finding records that have not been read lately.
-	// It may also pass searchRecords of its own size, up to maxSearchWork. With 8 of them, large values lost 0.7% of their hits.
+	// An insert may spend searchWork, about 200 small records, on searching for records that have not been read recently. In addition,
+	// it may sweep searchRecords records of its own size, up to a total of maxSearchWork. With only 8, large values
+	// lose 0.7% of their hits.
 	searchWork    = 128 << 10
 	searchRecords = 64
 	maxSearchWork = 8 << 20
 )
 
-// ring keeps records in a queue of bytes, so that they have no pointers for the garbage collector to scan. It is safe for
-// concurrent use.
+// ring is one independently locked part of the cache. It stores records in a queue of bytes, so that the garbage collector has no
+// pointers to scan. It is safe for concurrent use.
 //
-// New records are appended. A sweep takes records from the front: it drops the dead ones, and appends the live ones again. Once the
-// ring has reached its capacity and is more than half live, the sweep also evicts the records that have not been read lately. This
-// is the CLOCK algorithm.
+// New records are appended. A removed or replaced record is only marked as dead. A sweep takes records from the front of the queue: it
+// drops the dead ones, and appends the live ones again. Once the ring has reached its capacity and is more than half live, the sweep
+// also evicts the records that have not been read recently. This is the CLOCK algorithm.
 //
-// Writes wait for the lock, so the work of a call depends on the size of records, and never on that of the ring. Only removeIf
-// visits all records.
+// Writes to the store wait for the ring's lock, so the work of a call depends only on the size of records, and never on the size of the
+// ring. Only removeIf visits all records.
 type ring struct {
 	// Readers write hits and mu, so these share a cache line, and no other field does.
 	_    [64]byte
@@ -49,12 +50,12 @@ type ring struct {
 	mu   sync.RWMutex // protects what follows
 	_    [64]byte
 
-	limit int // of queue and index together
+	limit int // the maximum bytes of queue and index together
 	index index
 	queue queue
 	items int   // live records
 	bytes int   // their size
-	work  int64 // of all sweeping, and of resizing the index
+	work  int64 // the total work of sweeping and of resizing the index; see recordWork
 }
 
 func (r *ring) init(limit int64) {
@@ -65,7 +66,8 @@ func (r *ring) init(limit int64) {
 
 func validLimit(limit int64) int { return int(min(max(limit, bucketBytes), maxRingBytes)) }
 
-// approachLimit changes the limit, but lowers it only by the work of an insert. It reports whether the limit is reached.
+// approachLimit moves the ring's limit toward the given one, and reports whether it has reached it. It lowers the limit in steps, so
+// that one call does no more work than an insert.
 func (r *ring) approachLimit(limit int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -84,8 +86,8 @@ func (r *ring) minCapacity() int {
 	return r.limit - r.index.mostAllocated() - r.queue.mostOverhead(r.limit)
 }
 
-// find returns the slot and the header of a live record, or nil, and moves value to the record's value. The header may be in buffer.
-// REQUIRES: r.mu is held.
+// find returns the slot and the header of a live record, or nil, and positions the cursor value at the record's value. The header
+// may be a copy in buffer. REQUIRES: r.mu is held.
 func (r *ring) find(a address, buffer *header, value *cursor) (*slot, *header) {
 	if r.items == 0 {
 		return nil, nil
@@ -122,7 +124,7 @@ func (r *ring) get(a address, withValue bool) (e Entry, items int) {
 	return e, r.items
 }
 
-// set replaces a record. With insert, it also adds one.
+// set replaces a cached record. If the record is not cached, set adds it only if insert is true.
 func (r *ring) set(a address, head records.Head, value []byte, insert bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,7 +150,7 @@ func (r *ring) set(a address, head records.Head, value []byte, insert bool) {
 	}
 }
 
-// remove returns the number of bytes that the record took.
+// remove removes a record and returns its size, or 0 if it was not cached.
 func (r *ring) remove(a address) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -161,7 +163,7 @@ func (r *ring) remove(a address) int64 {
 	return int64(died)
 }
 
-// removeIf visits all live records, and returns the number of bytes that the removed ones took.
+// removeIf removes the live records for which stale returns true, and returns their total size.
 func (r *ring) removeIf(stale func(base.ShardID, base.Key) bool) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -190,8 +192,8 @@ func (r *ring) removeIf(stale func(base.ShardID, base.Key) bool) int64 {
 	return int64(died)
 }
 
-// drop frees a slot, marks its record as dead, and returns the size of that.
-// REQUIRES: r.mu is held for writing, as for the methods up to shrink.
+// drop frees a slot, marks its record as dead, and returns the record's size.
+// REQUIRES: r.mu is held for writing. The same holds for all following methods up to shrink.
 func (r *ring) drop(s *slot) int {
 	var buffer header
 	start := r.queue.at(s.position())
@@ -205,15 +207,15 @@ func (r *ring) drop(s *slot) int {
 	return h.size()
 }
 
-// forget frees the slot of a record that has so many bytes.
+// forget frees a slot, and subtracts its record of the given size from the counts.
 func (r *ring) forget(s *slot, size int) {
 	r.items--
 	r.bytes -= size
 	s.Store(0)
 }
 
-// add appends a record that the ring does not have, unless it would take more than half of it. If its bucket is full, it replaces
-// another record, and returns the size of that.
+// add appends a record that is not in the ring, unless it would take more than half of the ring. If its bucket is full, the record
+// replaces another one, whose size add returns.
 func (r *ring) add(a address, head records.Head, value []byte, reads int) (died int) {
 	size := headerBytes + a.key.Bytes() + len(value)
 	if size > r.minCapacity()/2 {
@@ -250,7 +252,7 @@ func (r *ring) hashAt(at position) uint64 {
 	return c.header(new(header)).hash()
 }
 
-// makeRoom sweeps until size more bytes fit. If it finds too few cold records in time, it evicts the oldest ones, however hot.
+// makeRoom sweeps until size more bytes fit. Once it has used up its work budget, it evicts the oldest records even if they are hot.
 func (r *ring) makeRoom(size int) {
 	capacity := r.capacity()
 	deadline := r.work + min(searchWork+searchRecords*int64(size), maxSearchWork)
@@ -266,7 +268,8 @@ func (r *ring) makeRoom(size int) {
 	}
 }
 
-// sweepOne passes the oldest record, and returns its size. A live one loses aging reads, and is evicted if it has fewer.
+// sweepOne processes the oldest record, and returns its size. It drops a dead record, and evicts a live one whose read count is below
+// aging. Otherwise it subtracts aging from the read count, and moves the record to the end.
 func (r *ring) sweepOne(aging int) int {
 	at := r.queue.start()
 	c := r.queue.at(at)
@@ -291,7 +294,7 @@ func (r *ring) sweepOne(aging int) int {
 // sparse reports whether the ring needs compaction.
 func (r *ring) sparse() bool { return 100*int64(r.bytes) < minLivePercent*int64(r.queue.length) }
 
-// shrink gives back memory after records of so many bytes have died, with work in proportion to them.
+// shrink frees memory after records with a total size of died have been dropped. Its work is proportional to that size.
 func (r *ring) shrink(died int) {
 	r.queue.suit(r.bytes)
 	for due := compactionPace * int64(died); due > 0 && r.sparse(); {
@@ -307,7 +310,8 @@ func (r *ring) shrink(died int) {
 	if r.queue.allocated() <= allowed {
 		return
 	}
-	// The pace above leaves only one cause: the records take a few pages at most, and these were sized for many more.
+	// After the compaction above, only one cause remains: the records fit in a few pages, which were sized for many more records.
+	// Move them to smaller pages.
 	r.queue.seal()
 	for left := r.queue.length; left > 0; {
 		left -= r.sweepOne(0)
@@ -322,7 +326,7 @@ func (r *ring) usage() (items, bytes int64) {
 	return int64(r.items), int64(r.queue.allocated() + r.index.allocated())
 }
 
-// release gives the memory back.
+// release empties the ring and frees its memory.
 func (r *ring) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

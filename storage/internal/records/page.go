@@ -11,29 +11,28 @@ import (
 	"github.com/distributedcache/cache/storage/internal/keyenc"
 )
 
-// Page collects the items of one page of a scan with few allocations: values are
-// copied once, into arenas, and the strings of all keys are made at the end.
+// Page collects the items of one page of a scan, with few allocations. Values are copied once, into shared buffers called arenas.
+// The strings of all keys are created at the end, by Finish.
 type Page struct {
-	items []base.Item // the caller's, with those of this page at the end
-	marks []keyMark   // of the items of this page
-	keys  []byte      // primaries, each once while it repeats, and secondaries
-	bytes int         // of keys and values, as the caller counts them
-	// encoded is the physical form of the primary that the last mark has.
+	items []base.Item // the caller's slice, with this page's items appended
+	marks []keyMark   // the location in keys of the key of each item of this page
+	keys  []byte      // the decoded primaries and secondaries; consecutive items share one copy of a primary
+	bytes int         // the total size of the keys and values, for Request.MaxBytes
+	// encoded is the primary of the last item, as it is encoded in engine keys.
 	encoded []byte
-	// keyArenas are where in keys each string but the first begins.
+	// keyArenas are the offsets at which Finish splits keys into separately allocated strings.
 	keyArenas []int
-	// arena takes the next value if it has room. inArena are the items with
-	// values in it.
+	// arena receives the next value if it has room. inArena holds the indexes of the items whose values are in it.
 	arena   []byte
 	inArena []int32
-	// expected is how many more items the caller wants, average what a value
-	// took lately; both size the next arena.
+	// expected is how many items the page is expected to have, and average is the recent average size of a value. Together they
+	// determine the size of the next arena.
 	expected, average int
-	// Lower and Upper are the physical bounds of the page.
+	// Lower and Upper are the bounds of the page, as engine keys.
 	Lower, Upper []byte
 }
 
-// keyMark is where in Page.keys a key lies.
+// keyMark locates a key in Page.keys.
 type keyMark struct {
 	primary, secondary span
 }
@@ -43,8 +42,8 @@ type span struct{ off, len int }
 const (
 	// RetainedPageBytes bounds the buffers that are kept for the next page.
 	RetainedPageBytes = 2 << 20
-	// arenaBytes bounds how much memory one retained key or value can pin:
-	// those of a page share allocations of about that size.
+	// arenaBytes is the approximate size of the allocations that the keys or values of a page share. It limits how much memory one
+	// retained key or value can pin.
 	arenaBytes = 64 << 10
 	// trimBytes is how much of an arena may stay unused.
 	trimBytes = 1 << 10
@@ -52,7 +51,7 @@ const (
 	DefaultPageItems = 100
 )
 
-// Request says what one page of a scan holds.
+// Request specifies one page of a scan.
 type Request struct {
 	Shard    base.ShardID
 	Range    base.Range
@@ -60,15 +59,14 @@ type Request struct {
 	Reverse  bool     // from the end of the range
 	KeysOnly bool     // leave Item.Value nil
 	MaxItems int      // 0 = no limit
-	MaxBytes int      // end the page with the item that reaches it; 0 = no limit
-	Now      uint64   // microseconds; items with ExpiresAt at or before it are skipped; 0 = none are
+	MaxBytes int      // the page ends with the item that reaches this size; 0 = no limit
+	Now      uint64   // items that have expired at this time, in microseconds, are skipped; 0 skips none
 	Distinct bool     // only the first item of each primary; the others are skipped with a seek
-	// SecondaryPrefix, unless it is empty, leaves out the items whose secondary lacks it. They are skipped with seeks.
+	// SecondaryPrefix, if not empty, selects only the items whose secondary starts with it. The others are skipped with seeks.
 	SecondaryPrefix string
 }
 
-// SetBounds computes the physical bounds of a page and reports whether
-// anything can lie between them.
+// SetBounds sets Lower and Upper for a request. It returns false if the range between them is empty.
 func (p *Page) SetBounds(req Request) bool {
 	if req.Distinct && !req.After.IsZero() {
 		req.Range = base.AfterPrimary(req.Range, req.After.Primary, req.Reverse)
@@ -76,7 +74,7 @@ func (p *Page) SetBounds(req Request) bool {
 	p.Lower = keyenc.AppendRecordKey(poison.Reset(p.Lower), req.Shard, req.Range.Start)
 	p.Upper = keyenc.AppendRangeEnd(poison.Reset(p.Upper), req.Shard, req.Range.End)
 	if !req.After.IsZero() {
-		// The smallest key after k is k with one more byte.
+		// The smallest key after k is k followed by a zero byte.
 		after := keyenc.AppendRecordKey(nil, req.Shard, req.After)
 		if req.Reverse {
 			p.Upper = slices.MinFunc([][]byte{p.Upper, after}, bytes.Compare)
@@ -87,7 +85,7 @@ func (p *Page) SetBounds(req Request) bool {
 	return bytes.Compare(p.Lower, p.Upper) < 0
 }
 
-// Full reports whether the page has what was asked for.
+// Full reports whether the page has reached the request's limit on items or bytes.
 func (p *Page) Full(req Request) bool {
 	return (req.MaxItems > 0 && len(p.marks) >= req.MaxItems) || (req.MaxBytes > 0 && p.bytes >= req.MaxBytes)
 }
@@ -118,10 +116,10 @@ func (p *Page) AddKey(phys []byte) error {
 	body := phys[keyenc.PrefixLen:]
 	if n := len(p.keyArenas); len(p.keys) >= (n+1)*arenaBytes {
 		p.keyArenas = append(p.keyArenas, len(p.keys))
-		p.encoded = poison.Reset(p.encoded) // a string does not refer to another
+		p.encoded = poison.Reset(p.encoded) // repeat the primary, because a key cannot span two strings
 	}
 	var m keyMark
-	// An encoded primary ends with its terminator, so a prefix is equality.
+	// An encoded primary ends with its terminator, so a matching prefix means the same primary.
 	if len(p.encoded) > 0 && bytes.HasPrefix(body, p.encoded) {
 		m.primary = p.marks[len(p.marks)-1].primary
 	} else {
@@ -152,7 +150,7 @@ func (p *Page) AddItem(head Head, value []byte, keyOnly bool) {
 	p.AddOwned(head, value)
 }
 
-// AddOwned is AddItem for a value that the item may keep.
+// AddOwned is like AddItem, but takes ownership of value instead of copying it.
 func (p *Page) AddOwned(head Head, value []byte) {
 	item := base.Item{Version: head.Version, Value: value}
 	if head.ExpiresAt != 0 {
@@ -162,8 +160,7 @@ func (p *Page) AddOwned(head Head, value []byte) {
 	p.items = append(p.items, item)
 }
 
-// copyValue copies a value into an arena. Its capacity ends where it ends, so
-// that appending to it does not reach the next one.
+// copyValue copies a value into an arena. The result has no spare capacity, so appending to it cannot overwrite the next value.
 func (p *Page) copyValue(value []byte) []byte {
 	if len(value) > cap(p.arena)-len(p.arena) || p.arena == nil {
 		p.trimArena()
@@ -181,8 +178,7 @@ func (p *Page) copyValue(value []byte) []byte {
 	return p.arena[start:len(p.arena):len(p.arena)]
 }
 
-// trimArena ends an arena. If much of it is unused, its values move to an
-// allocation of their size.
+// trimArena finishes the current arena. If much of it is unused, its values move to an allocation of their exact size.
 func (p *Page) trimArena() {
 	if unused := cap(p.arena) - len(p.arena); unused > trimBytes && unused > cap(p.arena)/8 {
 		exact := Clone(p.arena)
@@ -196,8 +192,7 @@ func (p *Page) trimArena() {
 	p.arena, p.inArena = nil, p.inArena[:0]
 }
 
-// Finish makes the strings of the keys and returns all items. The builder
-// keeps nothing of them.
+// Finish creates the strings of the keys, and returns all items. The Page keeps no reference to them.
 func (p *Page) Finish() []base.Item {
 	p.trimArena()
 	items := p.items
@@ -205,7 +200,7 @@ func (p *Page) Finish() []base.Item {
 	added := items[len(items)-len(p.marks):]
 	arenas := p.keyArenas
 	var keys string
-	start, end := 0, 0 // what of p.keys is in keys
+	start, end := 0, 0 // the range of p.keys that the string keys contains
 	for i := range p.marks {
 		m := &p.marks[i]
 		if m.primary.off >= end {
@@ -223,7 +218,7 @@ func (p *Page) Finish() []base.Item {
 	return items
 }
 
-// in returns the part of s that the span means; s begins at start.
+// in returns the part of s that the span refers to. start is the offset in Page.keys at which s begins.
 func (sp span) in(s string, start int) string {
 	return s[sp.off-start : sp.off-start+sp.len]
 }

@@ -1,5 +1,5 @@
-// Package records has the stored form of a record, and builds the pages in which scans return records. It knows no
-// engine.
+// Package records defines the stored form of a record, and builds the pages in which scans return records. It does not depend on the
+// storage engine.
 package records
 
 import (
@@ -37,13 +37,14 @@ type Head struct {
 // Exists reports whether the record was found.
 func (h Head) Exists() bool { return h.Version != 0 }
 
-// Expired reports whether the record has expired by a time in microseconds; by 0 none has. One that was written with a time
-// in the past expires at its version, and has expired also for a reader whose clock is behind that.
+// Expired reports whether the record has expired at the time now, in microseconds. If now is 0, nothing has expired. A record that
+// was written with an expiry time in the past has its version as its expiry time. It always counts as expired, even for a reader
+// whose clock is earlier than that version.
 func (h Head) Expired(now uint64) bool {
 	return h.ExpiresAt != 0 && now != 0 && (h.ExpiresAt <= now || h.ExpiresAt == uint64(h.Version))
 }
 
-// Expired is that of the head of the record.
+// Expired is like Head.Expired.
 func (r Record) Expired(now uint64) bool { return Head{r.Version, r.ExpiresAt}.Expired(now) }
 
 // A record is stored as

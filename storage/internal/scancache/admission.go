@@ -1,23 +1,24 @@
 package scancache
 
-// Scans pay for fills with credit, so that fills cost little where pages are never read or do not fit. Its unit is a step of
-// the engine's iterator.
+// Fills are rationed with credit, which scans earn and fills spend. This keeps the cost of fills low if pages are never read or do
+// not fit in the cache. The unit of credit is one step of the engine's iterator.
 const (
-	// FillItems is how many records a fill reads. Several pages share its seeks.
+	// FillItems is how many records a fill reads. That is enough for several pages, which share the cost of its seeks.
 	FillItems = 512
-	// seekSteps is what a seek in one shard costs.
+	// seekSteps is the cost of a seek in one shard.
 	seekSteps = 10
-	// fillPrice: misses alone pay for fills that add 1/fillPrice to their own cost.
+	// A miss earns its own cost as credit, and a fill spends fillPrice times its cost. So fills add 1/fillPrice to the cost of misses.
 	fillPrice = 32
-	// hitBonus: while there is room, a hit spends half of what it has saved on further fills.
+	// While the cache has room, a hit earns hitBonus times the cost that it saved. So half of the saving goes to further fills.
 	hitBonus = fillPrice / 2
 	// maxCredit allows a burst of about 40 fills over 30 shards.
 	maxCredit = 1 << 20
 )
 
+// cost returns the iterator steps that reading this many items from this many shards takes.
 func cost(shards, items int) int64 { return int64(shards*seekSteps + min(items, FillItems)) }
 
-// Hit notes that the cache had all items that a scan wanted next.
+// Hit records that the cache had all the items that a scan asked for.
 func (c *Cache) Hit(shards, items int) {
 	c.hits.Add(1)
 	if hasRoom := c.bytes.Load()+maxPageBytes < c.limit.Load(); hasRoom && c.credit.Load() < maxCredit {
@@ -25,7 +26,7 @@ func (c *Cache) Hit(shards, items int) {
 	}
 }
 
-// Miss notes that a scan had to read items from the engine, and reports whether it should fill the cache.
+// Miss records that a scan had to read items from the engine. It reports whether the scan should fill the cache.
 func (c *Cache) Miss(shards, items int) bool {
 	c.misses.Add(1)
 	price := fillPrice * cost(shards, FillItems)

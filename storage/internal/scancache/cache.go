@@ -13,21 +13,22 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// maxTables bounds the sets of shards that have pages, since a write looks into each. A node that holds only some shards is asked
-// for different sets by different nodes.
+// maxTables limits the number of shard sets that have cached pages, because a write must check each. There can be several sets on a
+// node that holds only some shards, because different nodes ask it for different sets.
 const maxTables = 8
 
-// Moment is a point in the order of fills.
+// Moment is a reading of the cache's logical clock, which each completed fill advances.
 type Moment uint64
 
-// Change is a write to one physical key or, if End is set, the deletion of a range of one shard. The zero Change stands for
-// changes to any keys.
+// Change is a write to one engine key or, if End is set, the deletion of a range in one shard. The zero Change means that any key
+// may change.
 type Change struct{ Key, End []byte }
 
-// Faults turns off one of the package's rules, so that tests can show that they would notice.
+// Faults turns off the rules in the package comment, so that tests can show that they detect a violation. NoMarks turns off rule 1,
+// NoMarksInFills rule 2, and AnyAge rule 3.
 type Faults struct{ NoMarks, NoMarksInFills, AnyAge bool }
 
-// Cache is safe for concurrent use. A nil Cache caches nothing.
+// Cache holds pages of records for scans over several shards. It is safe for concurrent use. A nil Cache caches nothing.
 type Cache struct {
 	// Faults must be set before the first use.
 	Faults Faults
@@ -37,13 +38,13 @@ type Cache struct {
 	clock   atomic.Uint64
 	limit   atomic.Int64
 	bytes   atomic.Int64
-	dropped atomic.Int64 // pages since the last Trim that removed them
+	dropped atomic.Int64 // pages dropped since Trim last removed the dropped pages from their tables
 	credit  atomic.Int64 // see admission.go
 	hits    atomic.Int64
 	misses  atomic.Int64
 
-	changing sync.Mutex // is held to replace state, and protects the fields below
-	hand     int        // of the eviction, among the pages of all tables
+	changing sync.Mutex // held while state is replaced, and during a fill; protects the fields below
+	hand     int        // the hand of the CLOCK algorithm: an index into the pages of all tables
 	aged     time.Time
 }
 
@@ -53,7 +54,7 @@ type state struct {
 	fill   *Fill // may be nil
 }
 
-// table has the pages of a set of shards, sorted and disjoint.
+// table holds the pages for one set of shards. The pages are sorted and do not overlap.
 type table struct {
 	shards []base.ShardID
 	pages  []*page
@@ -73,7 +74,7 @@ func (t table) find(position []byte) *page {
 }
 
 // New returns a cache of at most limit bytes. running yields the changes of all writes that have begun and may not be visible yet.
-// A write must be among them before it calls Mark.
+// A write must be included in running before it calls Mark.
 func New(limit int64, running iter.Seq[Change]) *Cache {
 	c := &Cache{running: running}
 	c.limit.Store(limit)
@@ -108,7 +109,7 @@ func indexOf(tables []table, shards []base.ShardID) int {
 	return slices.IndexFunc(tables, func(t table) bool { return slices.Equal(t.shards, shards) })
 }
 
-// Find returns the page that covers a position on some shards, if a snapshot of that moment may use it.
+// Find returns the page for the given shards that covers a position, if a snapshot taken after the moment at may use that page.
 func (c *Cache) Find(shards []base.ShardID, position []byte, at Moment) (View, bool) {
 	tables := c.tables()
 	i := indexOf(tables, shards)
@@ -128,10 +129,10 @@ func (c *Cache) Find(shards []base.ShardID, position []byte, at Moment) (View, b
 	return p.view(at)
 }
 
-// InUse reports whether a write has to call Mark.
+// InUse reports whether the cache has any pages or a running fill. Only then must a write call Mark.
 func (c *Cache) InUse() bool { return c != nil && c.state.Load() != nil }
 
-// Mark must be called with each change of a write before that becomes visible.
+// Mark invalidates the cached records that a change affects. A write must call it for each change before it becomes visible.
 func (c *Cache) Mark(change Change) {
 	s := c.state.Load()
 	if s == nil {
@@ -147,12 +148,12 @@ func (c *Cache) Mark(change Change) {
 	}
 }
 
-// concerns reports whether a change may be on one of some shards.
+// concerns reports whether a change may affect one of the shards.
 func (change Change) concerns(shards []base.ShardID) bool {
 	return change.Key == nil || slices.Contains(shards, shardOf(change.Key))
 }
 
-// span returns the positions of a change that is not to a single key.
+// span returns the positions that a range deletion, or the zero Change, affects.
 func (change Change) span() span {
 	if change.Key == nil {
 		return span{nil, []byte{math.MaxUint8}}
@@ -178,14 +179,14 @@ func (c *Cache) markIn(t table, change Change) {
 	}
 }
 
-// Stats adds the memory of the pages, and how often the cache had all that a scan wanted.
+// Stats fills in the scan cache's memory size, hits and misses.
 func (c *Cache) Stats(to *base.StorageStats) {
 	if c != nil {
 		to.ScanCacheBytes, to.ScanCacheHits, to.ScanCacheMisses = c.bytes.Load(), c.hits.Load(), c.misses.Load()
 	}
 }
 
-// Close gives the memory back. No other call may be running.
+// Close frees the cache's memory. No other call may be running.
 func (c *Cache) Close() {
 	if c != nil {
 		c.state.Store(nil)

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// The heat of a page is for how many more agingIntervals it stays without being read.
+// The heat of a page is the number of agingIntervals for which it stays cached without being read. A new page starts with newHeat,
+// and each read sets it to readHeat.
 const (
 	agingInterval = time.Minute
 	newHeat       = 2
@@ -27,7 +28,7 @@ func (c *Cache) evict() {
 	}
 }
 
-// pageAt returns a page by its index among those of all tables.
+// pageAt returns page i, counting through the pages of all tables.
 func pageAt(tables []table, i int) *page {
 	for i >= len(tables[0].pages) {
 		i -= len(tables[0].pages)
@@ -36,8 +37,8 @@ func pageAt(tables []table, i int) *page {
 	return tables[0].pages[i]
 }
 
-// Trim sets the limit, and gives back the memory beyond it and that of pages which are no longer read. Call it about once a second.
-// It leaves that to the next call while a fill is running.
+// Trim sets the size limit, evicts pages to meet it, and drops the pages that have not been read for a long time. Call it about once
+// a second. While a fill is running, it only sets the limit.
 func (c *Cache) Trim(now time.Time, limit int64) {
 	c.limit.Store(limit)
 	if !c.InUse() || !c.changing.TryLock() {
@@ -54,7 +55,7 @@ func (c *Cache) Trim(now time.Time, limit int64) {
 	}
 }
 
-// age cools all pages, and drops the cold ones. REQUIRES: c.changing is held.
+// age lowers the heat of all pages, and drops those that reach zero. REQUIRES: c.changing is held.
 func (c *Cache) age() {
 	for _, t := range c.tables() {
 		for _, p := range t.pages {
@@ -65,7 +66,7 @@ func (c *Cache) age() {
 	}
 }
 
-// removeDropped removes the dropped pages, and the tables that have no others. REQUIRES: c.changing is held.
+// removeDropped removes the dropped pages from their tables, and the tables that become empty. REQUIRES: c.changing is held.
 func (c *Cache) removeDropped() {
 	var tables []table
 	for _, t := range c.tables() {

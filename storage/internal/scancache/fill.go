@@ -11,11 +11,11 @@ import (
 	"github.com/distributedcache/cache/storage/internal/records"
 )
 
-// maxNotedKeys is how many writes to its span a fill survives. More would drop most of its pages anyway.
+// maxNotedKeys is how many keys in its span may be written before a fill is discarded. More would drop most of its pages anyway.
 const maxNotedKeys = 4 * maxStaleKeys
 
-// Fill makes pages for a span. It notes the writes to the span that its snapshot may lack, so the caller takes that snapshot
-// after it has got the Fill. Only one Fill exists at a time, and the caller must end it with Close.
+// Fill builds the pages for a span. It records the writes to the span that the caller's snapshot may miss, so the caller must take
+// that snapshot after it has obtained the Fill. Only one Fill exists at a time, and the caller must end it with Close.
 type Fill struct {
 	cache  *Cache
 	shards []base.ShardID
@@ -24,16 +24,16 @@ type Fill struct {
 	next  []byte // the lower bound of the page that Add builds
 	block block
 	built []*page
-	end   []byte // where Add has stopped at a large value; else nil
+	end   []byte // the position of a value too large to cache, at which Add stopped; otherwise nil
 
 	mu      sync.Mutex // protects the fields below
 	keys    [][]byte
 	spoiled bool
-	result  *table // set at the end, and gets the marks of writes that still know the fill
+	result  *table // the finished pages; writes that still refer to the fill mark these directly
 }
 
-// BeginFill returns a Fill from position lower to upper, or to the next page before that. It returns nil if another one is
-// running, or lower is cached.
+// BeginFill returns a Fill for the positions from lower to upper, or to the next cached page if that comes first. It returns nil if
+// another fill is running, if lower is already cached, or if the shards would need a table beyond maxTables.
 func (c *Cache) BeginFill(shards []base.ShardID, lower, upper []byte) *Fill {
 	if !c.changing.TryLock() {
 		return nil
@@ -51,7 +51,7 @@ func (c *Cache) BeginFill(shards []base.ShardID, lower, upper []byte) *Fill {
 	return c.begin(slices.Clone(shards), span{bytes.Clone(lower), bytes.Clone(upper)})
 }
 
-// freeUntil returns where the first page that overlaps a span begins, or else the end of the span.
+// freeUntil returns the start of the first live page that overlaps s, or the end of s if there is none.
 func (t table) freeUntil(s span) []byte {
 	for i := t.from(s.lower); i < len(t.pages) && t.pages[i].overlaps(s); i++ {
 		if !t.pages[i].isDropped() {
@@ -61,7 +61,7 @@ func (t table) freeUntil(s span) []byte {
 	return s.upper
 }
 
-// begin makes a Fill known to later writes, and notes those that are running. REQUIRES: c.changing is held.
+// begin publishes a new Fill to later writes, and records the writes that are already running. REQUIRES: c.changing is held.
 func (c *Cache) begin(shards []base.ShardID, s span) *Fill {
 	f := &Fill{cache: c, shards: shards, span: s, next: s.lower}
 	c.publish(c.tables(), f)
@@ -71,9 +71,10 @@ func (c *Cache) begin(shards []base.ShardID, s span) *Fill {
 	return f
 }
 
-// Upper returns the position before which the fill ends at the latest.
+// Upper returns the exclusive upper bound of the fill's span.
 func (f *Fill) Upper() []byte { return f.upper }
 
+// note records a write that overlaps with the fill, so that its keys are marked as stale in the new pages.
 func (f *Fill) note(change Change) {
 	if !change.concerns(f.shards) || f.cache.Faults.NoMarksInFills {
 		return
@@ -96,7 +97,7 @@ func (f *Fill) note(change Change) {
 	}
 }
 
-// Add takes the next record of the span, and reports whether it wants more.
+// Add adds the next record of the span, and reports whether the fill accepts more.
 func (f *Fill) Add(key []byte, record records.Record) bool {
 	if len(record.Value) > MaxValueBytes {
 		f.end = bytes.Clone(Position(key))
@@ -115,7 +116,7 @@ func (f *Fill) endPage(upper []byte) {
 	f.built, f.next = append(f.built, p), upper
 }
 
-// Insert puts the added records into the cache. complete says that the span has no others.
+// Insert puts the added records into the cache. complete is true if they are all the records of the span.
 func (f *Fill) Insert(complete bool) {
 	upper := f.next
 	switch n := f.block.len(); {
@@ -142,7 +143,7 @@ func (f *Fill) Insert(complete bool) {
 	c.evict()
 }
 
-// with returns the pages of a table with adjacent new ones, which replace the dropped pages that they overlap.
+// with returns the table's pages with added inserted. The added pages are contiguous, and replace any dropped pages that they overlap.
 func (t table) with(added []*page) []*page {
 	covered := span{added[0].lower, added[len(added)-1].upper}
 	first := t.from(covered.lower)
@@ -153,8 +154,8 @@ func (t table) with(added []*page) []*page {
 	return slices.Concat(t.pages[:first], added, t.pages[end:])
 }
 
-// finish makes pages usable, with the marks of the noted writes, unless the fill is spoiled. A replacement, which may be nil,
-// takes the place of their records.
+// finish makes the pages usable, with stale marks for the recorded writes. It returns false if the fill is spoiled by too many writes
+// or by a range deletion. replacement, if not nil, replaces the records of the pages.
 func (f *Fill) finish(pages []*page, replacement *block) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -169,7 +170,7 @@ func (f *Fill) finish(pages []*page, replacement *block) bool {
 	return true
 }
 
-// finishPage sets the records and their marks in one step, so that no reader sees one without the other.
+// finishPage sets a page's records and stale marks in one step, so that no reader sees the records without the marks.
 func (f *Fill) finishPage(p *page, replacement *block, filled Moment) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -190,7 +191,7 @@ func (f *Fill) Close() {
 	f.cache.changing.Unlock()
 }
 
-// BeginRefresh returns a Fill for Refresh of the page of a view, or nil if another one is running.
+// BeginRefresh returns a Fill on which to call Refresh for the view's page, or nil if another fill is running.
 func (c *Cache) BeginRefresh(shards []base.ShardID, v View) *Fill {
 	if !c.changing.TryLock() {
 		return nil
@@ -198,10 +199,11 @@ func (c *Cache) BeginRefresh(shards []base.ShardID, v View) *Fill {
 	return c.begin(slices.Clone(shards), v.page.span)
 }
 
-// Refresh replaces the stale keys of a page with their records in the fill's snapshot. It drops a page that gets too large.
+// Refresh replaces the stale keys of a page with their current records, which fetch reads from the fill's snapshot. It drops the page
+// if that fails, or if the page grows too large.
 func (f *Fill) Refresh(v View, fetch Fetch) {
 	c, p := f.cache, v.page
-	v, live := p.view(math.MaxUint64) // which has the marks of all writes that the snapshot shows
+	v, live := p.view(math.MaxUint64) // a new view, which has the stale marks of all writes in the snapshot
 	if !live {
 		return
 	}

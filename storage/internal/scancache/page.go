@@ -14,29 +14,29 @@ import (
 )
 
 const (
-	// MaxValueBytes is the size of the largest cached value. For larger ones, the seeks are a small part of a scan.
+	// MaxValueBytes is the size of the largest cached value. With larger values, seeks are only a small part of a scan's cost.
 	MaxValueBytes = 4 << 10
-	// pageBytes is the size at which a fill begins another page. Inserts may let one grow to maxPageBytes.
+	// pageBytes is the size at which a fill starts another page. New keys may grow a page to maxPageBytes when it is refreshed.
 	pageBytes    = 16 << 10
 	maxPageBytes = 2 * pageBytes
-	// pageOverhead is about what a page takes besides its records and keys.
+	// pageOverhead is the approximate memory size of a page, excluding its records and keys.
 	pageOverhead = 256
-	// maxStaleKeys is how many marks a page can have. Reading more keys from the engine costs as much as a new fill.
+	// maxStaleKeys limits the stale keys of a page. Reading more keys than that from the engine costs as much as a new fill.
 	maxStaleKeys = 16
-	// refreshReads is after how many reads of stale keys a page is worth rewriting.
+	// refreshReads is the number of reads of stale keys after which a page is worth rewriting.
 	refreshReads = 8
 
 	shardBytes = 2
 )
 
-// Position returns a physical key without its shard.
+// Position returns an engine key without its shard.
 func Position(key []byte) []byte { return key[shardBytes:] }
 
 func shardOf(key []byte) base.ShardID { return base.ShardID(binary.BigEndian.Uint16(key)) }
 
 func comparePositions(a, b []byte) int { return bytes.Compare(Position(a), Position(b)) }
 
-// span is the positions from lower to before upper.
+// span is the range of positions [lower, upper).
 type span struct{ lower, upper []byte }
 
 func (s span) contains(position []byte) bool {
@@ -47,10 +47,10 @@ func (s span) overlaps(other span) bool {
 	return bytes.Compare(s.lower, other.upper) < 0 && bytes.Compare(other.lower, s.upper) < 0
 }
 
-// block holds sorted physical keys with their stored records. It does not change once a page has it.
+// block holds sorted engine keys with their encoded records. It is immutable once it belongs to a page.
 type block struct {
 	data []byte
-	ends []uint32 // in data: of each key, and then of its record
+	ends []uint32 // two offsets in data for each entry: the end of its key, and the end of its record
 }
 
 func (b *block) len() int { return len(b.ends) / 2 }
@@ -76,14 +76,14 @@ func (b *block) add(key []byte, record records.Record) {
 	b.ends = append(b.ends, uint32(keyEnd), uint32(len(b.data)))
 }
 
-// take returns the contents in memory of their size, and empties b.
+// take returns a copy of the block without spare capacity, and empties b.
 func (b *block) take() *block {
 	taken := &block{data: bytes.Clone(b.data), ends: slices.Clone(b.ends)}
 	b.data, b.ends = poison.Reset(b.data), b.ends[:0]
 	return taken
 }
 
-// page has all records of a span, on the shards of its table.
+// page holds all records in a span, from the shards of its table.
 type page struct {
 	span
 	heat       atomic.Int32 // see evict.go
@@ -91,12 +91,12 @@ type page struct {
 
 	mu      sync.Mutex // protects the fields below
 	records *block     // nil once the page is dropped
-	stale   [][]byte   // sorted physical keys; each change makes a new slice
+	stale   [][]byte   // the sorted engine keys that were written since the fill; copied on each change
 	filled  Moment
-	bytes   int64 // its part of Cache.bytes
+	bytes   int64 // the page's share of Cache.bytes
 }
 
-// set gives a page its records, without marks. REQUIRES: p.mu is held, or nobody else knows the page.
+// set replaces the records of a page, and clears its stale marks. REQUIRES: p.mu is held, or the page is not shared yet.
 func (c *Cache) set(p *page, b *block, filled Moment) {
 	size := int64(pageOverhead + len(p.lower) + len(p.upper) + cap(b.data) + 4*cap(b.ends))
 	c.bytes.Add(size - p.bytes)
@@ -145,31 +145,31 @@ func (p *page) isDropped() bool {
 	return p.records == nil
 }
 
-// View is a page as one snapshot may use it. It stays valid if the page changes.
+// View is the state of a page that one snapshot reads. It stays valid if the page changes.
 type View struct {
 	page    *page
 	records *block
 	stale   [][]byte
 }
 
-// view returns false if the page was dropped, or filled after a moment.
+// view returns the current state of the page. It returns false if the page was dropped, or was filled after the moment at.
 func (p *page) view(at Moment) (View, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return View{p, p.records, p.stale}, p.records != nil && p.filled <= at
 }
 
-// Upper returns the position after the page.
+// Upper returns the exclusive upper bound of the page.
 func (v View) Upper() []byte { return v.page.upper }
 
-// Worn reports whether reading the page's stale keys has cost as much as a Refresh would.
+// Worn reports whether the page should be refreshed, because reading its stale keys has cost as much as a Refresh would.
 func (v View) Worn() bool { return v.page.staleReads.Load() >= refreshReads }
 
-// Fetch returns the stored record of a physical key in a snapshot.
+// Fetch reads the encoded record of an engine key from a snapshot.
 type Fetch func(key []byte) (stored []byte, found bool, err error)
 
-// Each calls visit with the physical keys and records from position lower to before upper, until it returns false.
-// visit must change neither.
+// Each calls visit with each engine key and record in the positions [lower, upper), until visit returns false. It reads stale keys
+// with fetch. visit must not modify the key or the record.
 func (v View) Each(lower, upper []byte, fetch Fetch, visit func(key []byte, record records.Record) bool) error {
 	next, end := 0, v.records.len()
 	if bytes.Compare(lower, v.page.lower) > 0 {
@@ -205,7 +205,7 @@ func (v View) Each(lower, upper []byte, fetch Fetch, visit func(key []byte, reco
 	return err
 }
 
-// each visits the records from first to before end, and reports whether visit wants more.
+// each calls visit for the records with indexes in [first, end). It returns false if visit stopped it, or with an error.
 func (b *block) each(first, end int, visit func(key []byte, record records.Record) bool) (bool, error) {
 	for i := first; i < end; i++ {
 		if record, err := records.Decode(b.record(i)); err != nil || !visit(b.key(i), record) {

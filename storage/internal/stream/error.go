@@ -12,19 +12,19 @@ const (
 	partTrailer = "trailer"
 )
 
-// place is where in the stream a decoder is.
+// place is a location in the stream, for error messages.
 type place struct {
 	part   string
-	block  int64 // its number, from 0
+	block  int64 // the block number, from 0
 	offset int64 // of the first byte of the part
 }
 
-// corrupt returns the error of a stream that is damaged.
+// corrupt returns the error for a corrupt stream.
 func (p place) corrupt(format string, args ...any) error {
 	return p.fault(base.ErrCorrupt, format, args)
 }
 
-// invalid returns the error of a stream that is sound but cannot be read.
+// invalid returns the error for an intact stream that this version cannot read.
 func (p place) invalid(format string, args ...any) error {
 	return p.fault(base.ErrInvalid, format, args)
 }

@@ -9,34 +9,30 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// FormatVersion is the version of the layout below. A reader refuses every
-// other one.
+// FormatVersion is the version of the layout below. A reader rejects any other version.
 const FormatVersion = 1
 
 // NodeShard is the shard number of a node's own entries, which belong to no
 // shard of the data.
 const NodeShard base.ShardID = 0xFFFF
 
-// Limits of one entry. MaxKeyBytes holds the longest physical key: a primary
-// in which every byte is escaped, a secondary, and 32 bytes of prefix and
-// terminators. MaxValueBytes is twice the largest batch, so that the record
-// of any one request fits.
+// These constants limit the size of one entry. MaxKeyBytes allows for the longest engine key: a primary in which every byte is
+// escaped, a secondary, and 32 bytes of prefix and terminators. MaxValueBytes is twice the largest batch, so that the stored record
+// of any single request fits.
 const (
 	MaxKeyBytes   = 2*base.MaxPrimaryBytes + base.MaxSecondaryBytes + 32
 	MaxValueBytes = 2 * base.HardMaxBatchBytes
 )
 
-// targetBlockBytes is when a block is closed: large enough that checksums and
-// frames cost nothing, small enough to locate damage and to need little memory.
+// targetBlockBytes is the size at which a block is closed. It is large enough that checksums and frames add little, and small enough
+// to locate corruption and to need little memory.
 const targetBlockBytes = 128 << 10
 
-// maxBlockBytes bounds the content of a block: one that was just short of the
-// target may get one entry of the largest size.
+// maxBlockBytes limits the content of a block. A block just below the target size may still receive an entry of the maximum size.
 const maxBlockBytes = targetBlockBytes + MaxKeyBytes + MaxValueBytes + 2*binary.MaxVarintLen64
 
-// Sizes and places of the fixed parts. Bytes 0..9 and 40..47 of a header mean
-// the same in every version to come, so that damage and a newer version can
-// be told apart.
+// These are the sizes of the fixed parts. Bytes 0..9 and 40..47 of the header keep their meaning in all future versions, so that a
+// reader can distinguish a newer version from corruption.
 const (
 	headerBytes  = 48
 	digestedHead = 32 // how much of the header the digest covers
@@ -45,7 +41,7 @@ const (
 	digestBytes  = 32
 )
 
-// HeaderBytes is the length of the only part of a stream that depends on when it was written.
+// HeaderBytes is the length of the header, the only part of a stream that depends on when it was written.
 const HeaderBytes = headerBytes
 
 // magic is not valid text, and detects transfers that translate line ends.
@@ -57,8 +53,7 @@ const (
 	kindTrailer = 2
 )
 
-// compressionNone is the only way in which this version stores a block. The
-// byte is there so that another one can be added.
+// compressionNone is the only compression that this version supports. The field exists so that others can be added.
 const compressionNone = 0
 
 // Header says what a stream holds.
@@ -125,11 +120,11 @@ func decodeHeader(buf []byte) (Header, error) {
 	return h, nil
 }
 
-// frame is what stands before the content of each block.
+// frame is the fixed-size header that precedes the content of each block.
 type frame struct {
 	kind        byte
 	compression byte
-	number      uint32 // of the block, from 0; the trailer has the next one
+	number      uint32 // the block number, from 0; the trailer continues the sequence
 	entries     uint32
 	length      uint32 // of the content
 	sum         uint64 // of the content
@@ -146,7 +141,7 @@ func appendFrame(buf []byte, f frame) []byte {
 	return binary.BigEndian.AppendUint64(buf, xxhash.Sum64(buf[start:]))
 }
 
-// decodeFrame decodes frameBytes bytes and checks all that needs no content.
+// decodeFrame decodes frameBytes bytes, and performs all checks that do not need the block's content.
 func decodeFrame(buf []byte, at place) (frame, error) {
 	if xxhash.Sum64(buf[:24]) != binary.BigEndian.Uint64(buf[24:]) {
 		return frame{}, at.corrupt("checksum of its frame does not match")

@@ -15,21 +15,20 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// Reader reads one stream and checks all of it. What it returned before the
-// end is checked block by block; only io.EOF says that the stream is whole,
-// so a caller that cannot undo its work must wait for it.
+// Reader reads and verifies one stream. It verifies each block before it returns the block's entries, but only io.EOF shows that
+// the stream is complete. A caller that cannot undo its work must wait for io.EOF before it acts on the entries.
 type Reader struct {
 	r      io.Reader
 	info   Info
 	digest hash.Hash
-	frame  []byte // before the current block
+	frame  []byte // the frame of the current block
 	block  []byte // content of the current block, grown and reused
-	rest   []byte // what is left of it
-	left   uint32 // entries left of it
-	at     place  // the current block
-	last   []byte // copy of the newest key of the block before
-	key    []byte // the newest key, within block
-	err    error  // sticks
+	rest   []byte // the unread part of block
+	left   uint32 // the number of entries in rest
+	at     place  // the location of the current block
+	last   []byte // a copy of the last key of the previous block
+	key    []byte // the most recently returned key, which points into block
+	err    error  // the first error, which all later calls return
 }
 
 // NewReader reads and checks the header. An error wraps ErrCorrupt,
@@ -56,9 +55,8 @@ func (r *Reader) Header() Header { return r.info.Header }
 // returned io.EOF.
 func (r *Reader) Info() Info { return r.info }
 
-// Next returns the next entry. Both slices are valid until the following
-// call and must not be changed. After the last entry, and only if the whole
-// stream was sound and nothing follows it, the error is io.EOF. Errors stick.
+// Next returns the next entry. Both slices are valid until the following call, and must not be modified. After the last entry, it
+// returns io.EOF if the whole stream was intact and nothing follows it. Once it has returned an error, it keeps returning that error.
 func (r *Reader) Next() (key, value []byte, err error) {
 	if r.err == nil && r.left == 0 {
 		r.err = r.nextBlock()
@@ -108,8 +106,8 @@ func (r *Reader) entry() (key, value []byte, err error) {
 	return key, value, nil
 }
 
-// uvarint decodes a number in its shortest form; equal entries have equal
-// bytes. n <= 0 tells that there is none.
+// uvarint decodes a varint, and accepts only the shortest form, so that equal entries have equal bytes. n <= 0 means that buf does
+// not start with a valid varint.
 func uvarint(buf []byte) (v uint64, n int) {
 	v, n = binary.Uvarint(buf)
 	if n > 1 && buf[n-1] == 0 {
@@ -118,8 +116,7 @@ func uvarint(buf []byte) (v uint64, n int) {
 	return v, n
 }
 
-// nextBlock reads up to the first entry of the next block. At the end of a
-// sound stream it returns io.EOF.
+// nextBlock reads and verifies the next block. At the end of an intact stream, it returns io.EOF.
 func (r *Reader) nextBlock() error {
 	if len(r.rest) > 0 {
 		return r.at.corrupt("%d bytes after its last entry", len(r.rest))
@@ -183,7 +180,7 @@ func (r *Reader) trailer() error {
 	return io.EOF
 }
 
-// fill reads n bytes into buf. A stream that ends before that is truncated.
+// fill reads n bytes into buf. If the stream ends earlier, it reports a truncation.
 func (r *Reader) fill(buf []byte, n int, at place) ([]byte, error) {
 	buf, err := wire.Fill(r.r, poison.Reset(buf), n)
 	r.info.StreamBytes += uint64(len(buf))

@@ -18,9 +18,8 @@ import (
 
 var errWriterClosed = errors.New("stream writer closed")
 
-// Writer writes one stream. Entries are added in order; Close ends the
-// stream; a reader reports one without its end as truncated. The first
-// error sticks: everything after it returns it again.
+// Writer writes one stream. Add the entries in key order, and then call Close. A reader reports a stream that was not closed as
+// truncated. After the first error, all calls return that error.
 type Writer struct {
 	w      io.Writer
 	info   Info
@@ -28,7 +27,7 @@ type Writer struct {
 	frame  []byte // scratch
 	block  []byte // content of the open block
 	count  uint32 // entries of the open block
-	last   []byte // the newest key
+	last   []byte // the most recently added key
 	err    error
 }
 
@@ -49,9 +48,8 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	return sw, sw.write(head)
 }
 
-// Add appends one entry. key must be greater than every key before it. Both
-// are copied. An entry that cannot be written gives an error that wraps
-// ErrInvalid or ErrTooLarge.
+// Add appends one entry, and copies its key and value. key must be greater than all earlier keys. For an invalid entry, the error
+// wraps ErrInvalid or ErrTooLarge.
 func (w *Writer) Add(key, value []byte) error {
 	if w.err != nil {
 		return w.err
@@ -159,7 +157,7 @@ func appendCounts(buf []byte, info *Info) []byte {
 	return binary.BigEndian.AppendUint32(buf, info.Blocks)
 }
 
-// contentDigest ends the digest d of header and blocks with the counts.
+// contentDigest adds the counts to d, the running digest of the header and blocks, and returns the final digest.
 func contentDigest(d hash.Hash, info *Info) (sum [digestBytes]byte) {
 	d.Write(appendCounts(nil, info))
 	d.Sum(sum[:0])
