@@ -178,7 +178,7 @@ func TestClaimsInVainEnd(t *testing.T) {
 			}
 			return errors.Join(err, putting(t, rival, fresh)())
 		})
-		if !errors.Is(err, base.ErrConflict) || held != int(maxClaimedInVain/run)+1 {
+		if !errors.Is(err, base.ErrConflict) || held != int(maxFailedClaimTime/run)+1 {
 			t.Errorf("writes were held up %d times: %v", held, err)
 		}
 	})

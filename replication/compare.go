@@ -26,7 +26,7 @@ func CheckFindings(of *storage.Offline) (problem string, err error) {
 func (h *Host) openChecker(l *raftLog) (err error) {
 	h.Checker, err = consistency.Open(consistency.Config{
 		Node: l.cfg.Node, Store: h.Store, Router: l.cfg.Router, Logger: h.cfg.Logger,
-		Holders: l.cfg.Holders, Leads: l.Leads, DropRecords: l.forget, Outvoted: &h.Outvoted,
+		Holders: l.cfg.Holders, Leads: l.Leads, DropRecords: l.dropCommitRecords, Outvoted: &h.Outvoted,
 		Runs: func(shard base.ShardID) bool { return h.Shard(shard).Replica() != nil },
 	})
 	return err
@@ -42,11 +42,11 @@ func (h *Host) handleDigest(ctx context.Context, q *transport.Request, send func
 	return h.Checker.HandleDigest(ctx, q, send)
 }
 
-// leavesToNextLeader reports whether an entry must wait until this node has transferred leadership, because the node is
+// mustWaitForNextLeader reports whether an entry must wait until this node has transferred leadership, because the node is
 // outvoted: a comparison found that its data differs from that of the majority. Callers get the leader's results, so such a
 // leader could acknowledge a write that the majority refuses. Comparison markers and the steps that finish transactions need
 // not wait.
-func (g *groupLog) leavesToNextLeader(entry []byte) bool {
+func (g *groupLog) mustWaitForNextLeader(entry []byte) bool {
 	if !g.Avoided() {
 		return false
 	}
@@ -56,9 +56,9 @@ func (g *groupLog) leavesToNextLeader(entry []byte) bool {
 	})
 }
 
-// withholdsCopy reports whether this node must not send a snapshot of a group. A shard that differs from the majority is never
+// withholdsSnapshot reports whether this node must not send a snapshot of a group. A shard that differs from the majority is never
 // sent, even if the group cannot accept writes without it, because two wrong replicas would outvote the correct one.
-func (h *Host) withholdsCopy(g *groupLog) bool {
+func (h *Host) withholdsSnapshot(g *groupLog) bool {
 	r := g.Replica.Load()
 	isOutvoted := func(m *kvfsm.Machine) bool { return h.Checker.IsOutvoted(m.Shard()) }
 	return g.Avoided() || r != nil && slices.ContainsFunc(r.Group.Machines(), isOutvoted)

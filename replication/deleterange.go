@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// fewKeys is the largest number of keys that are deleted one by one instead of with a range tombstone. Range tombstones slow
-	// down nearby reads, which have to step over each of them.
-	fewKeys = 256
+	// maxPointDeletes is the largest number of keys that are deleted one by one instead of with a range tombstone. Range
+	// tombstones slow down nearby reads, which have to step over each of them.
+	maxPointDeletes = 256
 	// maxParallelDeletes bounds the shards that delete their part of a range concurrently, and maxParallelPrimaries bounds the
 	// primaries that are deleted concurrently.
 	maxParallelDeletes   = 8
@@ -124,7 +124,7 @@ func (d *deletion) byPrimary(ctx context.Context) error {
 		part := base.Intersection(d.r, base.Primary(last))
 		all.Go(func() error {
 			return d.run(func() error {
-				_, err := d.h.deleteAtOnce(ctx, part, base.RequestID{})
+				_, err := d.h.deleteAtomically(ctx, part, base.RequestID{})
 				return err
 			})
 		})
@@ -136,13 +136,13 @@ func (d *deletion) byPrimary(ctx context.Context) error {
 // range was empty.
 func (h *Host) DeleteInPrimary(ctx context.Context, r base.Range, id base.RequestID) (base.Version, error) {
 	defer h.WroteRange(r)
-	return h.deleteAtOnce(ctx, r, id)
+	return h.deleteAtomically(ctx, r, id)
 }
 
-// deleteAtOnce atomically removes the keys of a range within one primary.
-func (h *Host) deleteAtOnce(ctx context.Context, r base.Range, id base.RequestID) (base.Version, error) {
+// deleteAtomically atomically removes the keys of a range within one primary.
+func (h *Host) deleteAtomically(ctx context.Context, r base.Range, id base.RequestID) (base.Version, error) {
 	if id.IsZero() {
-		version, err := h.deleteFew(ctx, r)
+		version, err := h.deleteKeyByKey(ctx, r)
 		if !errors.Is(err, errManyKeys) && !errors.Is(err, base.ErrConflict) {
 			return version, err
 		}
@@ -172,23 +172,23 @@ func (h *Host) deleteOnShard(ctx context.Context, shard base.ShardID, r base.Ran
 	return &txn.Result, inflight.Refusal(&txn.Result, func(int) *base.Write { return nil })
 }
 
-// DeleteRange buffers a delete for each key in a range, and fails if the range has more than most keys. After an error, it has
+// DeleteRange buffers a delete for each key in a range, and fails if the range has more than maxKeys keys. After an error, it has
 // buffered nothing. Reserved keys are kept, unless the range names them explicitly.
-func (tx *Tx) DeleteRange(r base.Range, most int) error {
+func (tx *Tx) DeleteRange(r base.Range, maxKeys int) error {
 	if tx.readOnly {
 		return errReadOnly
 	}
 	var deletes []base.Write
 	ro, skipped := base.ReadOptions{KeysOnly: true}, base.LeaseKeys.SkippedIn(r)
 	if skipped == nil {
-		ro.Limit = most + 1
+		ro.Limit = maxKeys + 1
 	}
 	for item, err := range tx.RangeScan(r, ro) {
 		switch {
 		case err != nil:
 			return err
 		case skipped != nil && skipped(item.Key):
-		case len(deletes) == most:
+		case len(deletes) == maxKeys:
 			return errManyKeys
 		default:
 			deletes = append(deletes, base.Write{Kind: base.WriteDelete, Key: item.Key})
@@ -212,11 +212,12 @@ func (tx *Tx) DeletedRanges() (first base.Range, count int) {
 // errManyKeys says that a range has more keys than a transaction may delete.
 var errManyKeys = fmt.Errorf("%w: the range has more keys than a transaction may write", base.ErrTooLarge)
 
-// deleteFew removes the keys of a range one by one, in a transaction. It returns errManyKeys if there are more than fewKeys.
-func (h *Host) deleteFew(ctx context.Context, r base.Range) (base.Version, error) {
+// deleteKeyByKey removes the keys of a range one by one, in a transaction. It returns errManyKeys if there are more than
+// maxPointDeletes.
+func (h *Host) deleteKeyByKey(ctx context.Context, r base.Range) (base.Version, error) {
 	limits := base.DefaultLimits()
 	limits.MaxBatchBytes = base.HardMaxBatchBytes
 	return h.Update(ctx, limits, base.TxOptions{MaxAttempts: 2}, func(tx *Tx) error {
-		return tx.DeleteRange(r, fewKeys)
+		return tx.DeleteRange(r, maxPointDeletes)
 	})
 }

@@ -38,7 +38,7 @@ func (h *Host) SetGroups(groups []GroupShards) {
 	for id, g := range l.groups {
 		gone := !known[id] && id != base.CatalogGroup
 		g.setGone(gone)
-		if gone && g.isOver() {
+		if gone && g.canBeForgotten() {
 			delete(l.groups, id)
 		}
 	}
@@ -66,13 +66,13 @@ func (g *groupLog) setGone(gone bool) {
 		}
 		g.life.Load().end()
 	case g.gone(): // the group is new, and was missing from an earlier list
-		g.begin()
+		g.startLifetime()
 	}
 }
 
-// isOver reports whether a group that is gone can be forgotten, because it has no local replica and no pending work.
+// canBeForgotten reports whether a group that is gone can be forgotten, because it has no local replica and no pending work.
 // REQUIRES: raftLog.groupsMu is held.
-func (g *groupLog) isOver() bool {
+func (g *groupLog) canBeForgotten() bool {
 	if g.Replica.Load() != nil || time.Since(g.goneAt) < forgetGroupAfter {
 		return false
 	}
@@ -81,7 +81,7 @@ func (g *groupLog) isOver() bool {
 	return len(g.mu.queue)+len(g.mu.inFlight)+len(g.mu.unresolved)+g.mu.proposers == 0
 }
 
-func (g *groupLog) begin() {
+func (g *groupLog) startLifetime() {
 	ctx, cancel := context.WithCancel(g.log.reads.Background())
 	g.life.Store(&lifetime{ctx, cancel})
 }
@@ -118,7 +118,7 @@ func (l *raftLog) group(id base.GroupID) *groupLog {
 	defer l.groupsMu.Unlock()
 	if g = l.groups[id]; g == nil {
 		g = &groupLog{Group: l.reads.NewGroup(id), log: l, client: l.engine.NodeHost().GetNoOPSession(raftnode.RaftID(id))}
-		g.begin()
+		g.startLifetime()
 		g.mu.nextSequence, g.mu.closed = 1, l.drained.Load() && id != base.CatalogGroup
 		if l.groups == nil {
 			l.groups = map[base.GroupID]*groupLog{}
@@ -154,8 +154,8 @@ func (l *raftLog) commonGroup(txn *logentry.Txn) *groupLog {
 var (
 	// errRegrouped says that a group no longer has the shards of a transaction, which was not applied.
 	errRegrouped = errors.New("the shard moved to another raft group")
-	// errScattered says that a transaction now involves several groups, so it needs two-phase commit.
-	errScattered = errors.New("the shards are in several raft groups")
+	// errSpansGroups says that a transaction now involves several groups, so it needs two-phase commit.
+	errSpansGroups = errors.New("the shards are in several raft groups")
 )
 
 // maxRegroupingPause is how long a transaction waits to learn the new group of its shard. Then it retries the old group,

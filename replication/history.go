@@ -31,9 +31,9 @@ type History struct {
 const (
 	// historyInterval is how often the sweeper checks whether a shard's history needs trimming.
 	historyInterval = 10 * time.Second
-	// scarceBytes is the free disk space, above the reserve, below which histories are trimmed to their last minute, to make
+	// lowDiskBytes is the free disk space, above the reserve, below which histories are trimmed to their last minute, to make
 	// room for writes.
-	scarceBytes = 256 << 20
+	lowDiskBytes = 256 << 20
 )
 
 // WatchRequest has the parameters of a watch.
@@ -68,8 +68,8 @@ func (h *Host) HistoryBytes() (bytes int64) {
 // newChanges creates the service that runs the watches of the Host.
 func (h *Host) newChanges(l log) *changes.Service {
 	cfg := changes.Config{
-		Reader: &h.Reader, Log: l, Keep: h.keeper(logentry.StepKeep), KeepKeys: h.keeper(logentry.StepKeepKeys),
-		KeepPrevious: h.keeper(logentry.StepKeepPrevious), Advance: h.advanceClock, Lineage: h.lineage,
+		Reader: &h.Reader, Log: l, Keep: h.keepFunc(logentry.StepKeep), KeepKeys: h.keepFunc(logentry.StepKeepKeys),
+		KeepPrevious: h.keepFunc(logentry.StepKeepPrevious), Advance: h.advanceClock, Lineage: h.lineage,
 		Retention: h.cfg.History.Retention, CallTimeout: h.cfg.CallTimeout, UsesFormat: h.UsesFormat,
 		GroupOf: func(base.ShardID) base.GroupID { return 0 },
 	}
@@ -79,8 +79,8 @@ func (h *Host) newChanges(l log) *changes.Service {
 	return changes.NewService(cfg)
 }
 
-// keeper returns a function that makes a shard record the changes in a range until a given time. step selects what is recorded.
-func (h *Host) keeper(step logentry.StepKind) changes.KeepFunc {
+// keepFunc returns a function that makes a shard record the changes in a range until a given time. step selects what is recorded.
+func (h *Host) keepFunc(step logentry.StepKind) changes.KeepFunc {
 	return func(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error {
 		return h.propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{
 			Step: logentry.Step{Kind: step, At: until}, Range: r,
@@ -140,17 +140,17 @@ func (h *Host) openLineage() (err error) {
 
 // historyTrim records the last check of a shard's history. Only the sweeper uses it.
 type historyTrim struct {
-	looked  time.Time
-	emptyAt base.Version // value of Machine.Changed when the history was last found empty
+	checkedAt time.Time
+	emptyAt   base.Version // value of Machine.Changed when the history was last found empty
 }
 
 // historyRoom tracks the space of all histories on the node. It caches the last result of historyFits.
 type historyRoom struct {
 	archived atomic.Uint64 // see SetArchived
 
-	mu     sync.Mutex // protects the fields below, and is held while the sizes are estimated
-	looked time.Time
-	fits   bool
+	mu        sync.Mutex // protects the fields below, and is held while the sizes are estimated
+	checkedAt time.Time
+	fits      bool
 }
 
 // historyFits reports whether the histories of all shards together are within History.MaxBytes, in which case a shard may
@@ -159,9 +159,9 @@ type historyRoom struct {
 func (h *Host) historyFits() bool {
 	h.room.mu.Lock()
 	defer h.room.mu.Unlock()
-	if time.Since(h.room.looked) >= historyInterval/2 {
+	if time.Since(h.room.checkedAt) >= historyInterval/2 {
 		lacksShard := slices.ContainsFunc(h.Shards, func(s *reads.Shard) bool { return s.Replica() == nil })
-		h.room.looked, h.room.fits = time.Now(), !lacksShard && h.HistoryBytes() <= h.cfg.History.MaxBytes
+		h.room.checkedAt, h.room.fits = time.Now(), !lacksShard && h.HistoryBytes() <= h.cfg.History.MaxBytes
 	}
 	return h.room.fits
 }
@@ -176,7 +176,7 @@ func (h *Host) hasHistory(m *kvfsm.Machine) bool {
 
 // isHistoryDue reports whether it is time to examine the history of a shard.
 func (h *Host) isHistoryDue(m *kvfsm.Machine) bool {
-	return h.hasHistory(m) && time.Since(h.trims[m.Shard()].looked) >= historyInterval
+	return h.hasHistory(m) && time.Since(h.trims[m.Shard()].checkedAt) >= historyInterval
 }
 
 // historyTo returns the version up to which a shard's history should be trimmed now, or 0 if there is nothing to trim.
@@ -186,7 +186,7 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 	}
 	t, changed := &h.trims[m.Shard()], m.Changed() // read before the ranges: a range that is added later starts after this version
 	watched := m.Watched()
-	t.looked = time.Now()
+	t.checkedAt = time.Now()
 	now, start := base.VersionAt(h.Now()), m.HistoryStart()
 	oldest := now - base.Version(h.cfg.History.Retention.Microseconds())
 	archived := base.Version(h.room.archived.Load())
@@ -198,7 +198,7 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 	if held {
 		oldest = min(oldest, archived)
 	}
-	if _, free := h.Store.Sizes(); free < scarceBytes {
+	if _, free := h.Store.Sizes(); free < lowDiskBytes {
 		oldest = max(oldest, now-base.Version(time.Minute.Microseconds()))
 	} else if used := h.Store.HistoryBytes(m.Shard(), start); used > h.cfg.History.MaxBytes/int64(len(h.Shards)) && !h.historyFits() {
 		// Halve the retained period until that frees a quarter of the space. The next check may trim more.

@@ -20,7 +20,7 @@ func TestHistoryEndsWithItsRanges(t *testing.T) {
 	ctx, h := t.Context(), c.hostOf(0)
 	watchAndWrite := func(n int, lasts time.Duration) base.Version {
 		key := keyOn(h, 0, n)
-		if err := h.keeper(logentry.StepKeep)(ctx, 0, base.OneKey(key), base.VersionAt(time.Now().Add(lasts))); err != nil {
+		if err := h.keepFunc(logentry.StepKeep)(ctx, 0, base.OneKey(key), base.VersionAt(time.Now().Add(lasts))); err != nil {
 			t.Fatal(err)
 		}
 		return mustWrite(t, ctx, h, base.Write{Key: key})

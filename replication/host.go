@@ -62,15 +62,15 @@ type Host struct {
 	soloLineage *sololog.Lineage     // nil in a cluster
 	site        atomic.Pointer[Site] // see noteSite
 
-	maxRequestAge   time.Duration // minimum time for which requests are remembered, even if the clock jumps
-	drafts          sync.Pool     // of *inflight.Draft
-	unknownOutcomes inflight.UnknownOutcomes
-	due             []kvfsm.ExpiredFinder // by shard; used by the sweeper only
-	trims           []historyTrim         // by shard; used by the sweeper only
-	room            historyRoom
-	requestDrop     atomic.Pointer[RequestDrop]
-	leastRequests   atomic.Pointer[base.RequestLimits] // see KeepRequests
-	clusterRequests atomic.Pointer[base.RequestLimits] // see RequireRequests
+	minRequestAge    time.Duration // minimum time for which requests are remembered, even if the clock jumps
+	drafts           sync.Pool     // of *inflight.Draft
+	unknownOutcomes  inflight.UnknownOutcomes
+	expiredFinders   []kvfsm.ExpiredFinder // by shard; used by the sweeper only
+	trims            []historyTrim         // by shard; used by the sweeper only
+	room             historyRoom
+	requestDrop      atomic.Pointer[RequestDrop]
+	minRequestLimits atomic.Pointer[base.RequestLimits] // see KeepRequests
+	clusterRequests  atomic.Pointer[base.RequestLimits] // see RequireRequests
 
 	requestsFull        atomic.Bool // see SetRequestsFull
 	clusterRequestsFull atomic.Bool // see SetClusterRequestsFull
@@ -99,7 +99,7 @@ func OpenSolo(cfg Config) (*Host, error) {
 	if err := h.openLineage(); err != nil {
 		return nil, err
 	}
-	h.maxRequestAge = min(cfg.RequestRetention, leastRequestAge)
+	h.minRequestAge = min(cfg.RequestRetention, standaloneMinRequestAge)
 	h.start(sololog.Open(sololog.Config{
 		Store: cfg.Store, Machines: machines, Head: head, Clock: h.Now,
 		Synced: cfg.Synced, SyncInterval: cfg.SyncInterval,
@@ -108,9 +108,9 @@ func OpenSolo(cfg Config) (*Host, error) {
 	return h, nil
 }
 
-// leastRequestAge is the minimum time for which a standalone node remembers a request, even if its clock jumps. It covers
+// standaloneMinRequestAge is the minimum time for which a standalone node remembers a request, even if its clock jumps. It covers
 // callers that retry immediately.
-const leastRequestAge = time.Minute
+const standaloneMinRequestAge = time.Minute
 
 // newHost returns a Host without replicas.
 func newHost(cfg Config, clock *base.SteadyClock) *Host {
@@ -123,7 +123,7 @@ func newHost(cfg Config, clock *base.SteadyClock) *Host {
 		id := base.ShardID(i)
 		h.Shards, h.AllShards = append(h.Shards, reads.NewShard(cfg.Store, id)), append(h.AllShards, id)
 	}
-	h.due, h.trims = make([]kvfsm.ExpiredFinder, len(h.Shards)), make([]historyTrim, len(h.Shards))
+	h.expiredFinders, h.trims = make([]kvfsm.ExpiredFinder, len(h.Shards)), make([]historyTrim, len(h.Shards))
 	h.cfg.History.Retention = cmp.Or(cfg.History.Retention, time.Hour)
 	h.cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	h.cfg.History.MaxBytes = cmp.Or(cfg.History.MaxBytes, 1<<30)

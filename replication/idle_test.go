@@ -146,7 +146,7 @@ func TestIdleNodeNoticesAClockStep(t *testing.T) {
 			n, delay := newIdleNode(t), maxIdleSleep+sweepInterval
 			if watched {
 				delay = sweepInterval
-				if err := n.keeper(logentry.StepKeep)(t.Context(), 0, base.All(), base.VersionAt(time.Now().Add(24*time.Hour))); err != nil {
+				if err := n.keepFunc(logentry.StepKeep)(t.Context(), 0, base.All(), base.VersionAt(time.Now().Add(24*time.Hour))); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -181,8 +181,8 @@ func TestIdleNodeForgetsRequests(t *testing.T) {
 			t.Fatalf("%d requests after %v, want %d", got, age, want)
 		}
 	}
-	expect(leastRequestAge-time.Second, 4)
-	expect(2*leastRequestAge+time.Second, 3)
+	expect(standaloneMinRequestAge-time.Second, 4)
+	expect(2*standaloneMinRequestAge+time.Second, 3)
 	expect(20*time.Minute, 3)
 	n.KeepRequests(base.RequestLimits{})
 	expect(20*time.Minute+maxIdleSleep+time.Second, 2)

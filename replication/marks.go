@@ -86,7 +86,7 @@ func (tx *Tx) followMarks(shard base.ShardID, marks base.WriteMarks) error {
 	}
 	for _, mark := range marks {
 		for _, r := range mark.Ranges() {
-			tx.unwritten = append(tx.unwritten, rangeRead{shard: shard, read: logentry.RangeRead{Range: r, Since: mark.Since}})
+			tx.markedRanges = append(tx.markedRanges, rangeRead{shard: shard, read: logentry.RangeRead{Range: r, Since: mark.Since}})
 		}
 	}
 	return nil

@@ -26,9 +26,9 @@ const (
 // store commands.
 func (h *Host) mayPipeline() bool { return h.raft == nil || h.Finalized() }
 
-// follow fetches the guesses for the next run, and waits for the pipelined commits that the run cannot build on. It reports
+// takeGuesses fetches the guesses for the next run, and waits for the pipelined commits that the run cannot build on. It reports
 // whether the run can skip the read barrier.
-func (u *update) follow(ctx context.Context, last *Tx) (unconfirmed bool) {
+func (u *update) takeGuesses(ctx context.Context, last *Tx) (unconfirmed bool) {
 	p := u.h.pipeline
 	if p.Idle() || u.turn != nil {
 		return false

@@ -156,7 +156,7 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 	}
 	// These callbacks are not called until a replica has started, so l need not be open yet.
 	nc.ProposeNoop = l.appendEmptyEntry
-	nc.Avoided = func(id base.GroupID) bool { return h.withholdsCopy(l.group(id)) }
+	nc.Avoided = func(id base.GroupID) bool { return h.withholdsSnapshot(l.group(id)) }
 	nc.ConfirmLeader = func(ctx context.Context, id base.GroupID) bool { return l.group(id).ConfirmLeader(ctx) }
 	nc.OnLeaderChange = func(id base.GroupID) { l.group(id).LeaderChanges.Notify() }
 	nc.OnRemoved = func(id base.GroupID) { l.group(id).Removed() }
@@ -169,7 +169,7 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 	}
 	l.open(h, engine)
 	h.cuts = recovery.NewCuts(h.takeCut, func() int { return len(h.raft.replicaless()) })
-	h.raft, h.maxRequestAge = l, 2*requestTimeout // a write may be proposed for this long after its caller has given up
+	h.raft, h.minRequestAge = l, 2*requestTimeout // a write may be proposed for this long after its caller has given up
 	h.workers.Go(engine.Watch)
 	h.start(l)
 	return h, nil
@@ -202,7 +202,7 @@ func (l *raftLog) open(h *Host, engine *raftnode.Node) {
 		l.route(s, l.group(s.ID.OwnGroup()))
 	}
 	l.followUpSlots = make(chan struct{}, maxFollowUps)
-	l.recordGC = inflight.NewRecordGC(&l.followUps, l.forget)
+	l.recordGC = inflight.NewRecordGC(&l.followUps, l.dropCommitRecords)
 	l.txns = inflight.Coordinator{Shards: shards{l}, CallTimeout: l.reads.CallTimeout, Holding: &inflight.Holding{}, Hot: &inflight.HotKeys{}, CommitTime: l.commitTime}
 	l.turnQueue = inflight.NewClusterQueue()
 	l.txns.Turns = inflight.NewTurns(shards{l}, l.reads.CallTimeout)

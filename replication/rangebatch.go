@@ -18,15 +18,15 @@ type RangeBatch struct {
 	tx   *Tx     // the last run
 	at   []int   // for each of Writes, its index in tx.writes
 	sums []int64 // for each of Writes, its sum if it adds to a key that the batch has just deleted
-	// unsettled is the element of Writes that aborted the last run, because it failed on a key that the batch had just deleted.
+	// failedWrite is the element of Writes that aborted the last run, because it failed on a key that the batch had just deleted.
 	// It is nil otherwise.
-	unsettled *base.Write
+	failedWrite *base.Write
 }
 
 // Run is the function of the Update.
 func (b *RangeBatch) Run(tx *Tx) error {
 	b.tx, b.at, b.sums = tx, make([]int, len(b.Writes)), make([]int64, len(b.Writes))
-	b.unsettled = nil
+	b.failedWrite = nil
 	if len(b.Writes) > 0 {
 		if err := tx.limits.CheckWrites(b.Writes); err != nil {
 			return err
@@ -51,7 +51,7 @@ func (b *RangeBatch) Run(tx *Tx) error {
 		var err error
 		if _, deleted := tx.written[w.Key]; deleted && !w.Settled() {
 			if w, b.sums[i], err = w.Settle(nil); err != nil {
-				b.unsettled = &b.Writes[i]
+				b.failedWrite = &b.Writes[i]
 				return &base.Error{Key: b.Writes[i].Key, Outcome: base.OutcomeNotApplied, Err: err}
 			}
 		}
@@ -72,7 +72,7 @@ func (b *RangeBatch) Results(version base.Version, err error) []base.Result {
 	decided := b.decided(err)
 	for i := range b.Writes {
 		w := &b.Writes[i]
-		result := base.Result{Key: w.Key, Err: err, Culprit: err != nil && w == b.unsettled}
+		result := base.Result{Key: w.Key, Err: err, Culprit: err != nil && w == b.failedWrite}
 		switch {
 		case decided != nil:
 			if result = decided[b.at[i]]; err == nil {

@@ -96,13 +96,13 @@ func (r *Replay) addRecord(c *storage.Change) error {
 func (r *Replay) addDeletion(ctx context.Context, deleted base.Range) error {
 	const beforeAnyExpiry = 1
 	var keys []base.Key
-	for item, err := range r.h.Scan(ctx, deleted, base.ReadOptions{KeysOnly: true, Limit: fewKeys + 1, Now: beforeAnyExpiry}) {
+	for item, err := range r.h.Scan(ctx, deleted, base.ReadOptions{KeysOnly: true, Limit: maxPointDeletes + 1, Now: beforeAnyExpiry}) {
 		if err != nil {
 			return err
 		}
 		keys = append(keys, item.Key)
 	}
-	few := len(keys) <= fewKeys && !r.Due()
+	few := len(keys) <= maxPointDeletes && !r.Due()
 	for _, shard := range r.h.ShardsIn(deleted) {
 		maps.DeleteFunc(r.writes[shard], func(key base.Key, _ base.Write) bool { return deleted.Contains(key) })
 		if !few {

@@ -18,7 +18,7 @@ type RequestDrop struct {
 func (h *Host) LastRequestDrop() *RequestDrop { return h.requestDrop.Load() }
 
 // KeepRequests sets minimum limits for the retention of request IDs. They override lower limits in the configuration.
-func (h *Host) KeepRequests(least base.RequestLimits) { h.leastRequests.Store(&least) }
+func (h *Host) KeepRequests(least base.RequestLimits) { h.minRequestLimits.Store(&least) }
 
 // RequireRequests is KeepRequests for the cluster-wide settings. The larger limits of the two calls apply.
 func (h *Host) RequireRequests(least base.RequestLimits) { h.clusterRequests.Store(&least) }
@@ -34,7 +34,7 @@ func (h *Host) OwnRequestLimits() base.RequestLimits {
 // RequestLimits returns the limits in force.
 func (h *Host) RequestLimits() base.RequestLimits {
 	limits := h.OwnRequestLimits()
-	for _, least := range [...]*base.RequestLimits{h.leastRequests.Load(), h.clusterRequests.Load()} {
+	for _, least := range [...]*base.RequestLimits{h.minRequestLimits.Load(), h.clusterRequests.Load()} {
 		if least != nil {
 			limits = limits.AtLeast(*least)
 		}

@@ -209,12 +209,12 @@ func (h *Host) finishClears(ctx context.Context, from *Site) error {
 
 // FenceShards makes all shards refuse the writes of applications. No committed write has a version above the result.
 func (h *Host) FenceShards(ctx context.Context, from *Site) (base.Version, error) {
-	return h.tellShards(ctx, logentry.Site{Op: logentry.SiteFence, Sequence: from.Sequence}, nil)
+	return h.proposeToAllShards(ctx, logentry.Site{Op: logentry.SiteFence, Sequence: from.Sequence}, nil)
 }
 
 // ResumeShards undoes FenceShards.
 func (h *Host) ResumeShards(ctx context.Context, from *Site) error {
-	_, err := h.tellShards(ctx, logentry.Site{Op: logentry.SiteResume, Sequence: from.Sequence}, nil)
+	_, err := h.proposeToAllShards(ctx, logentry.Site{Op: logentry.SiteResume, Sequence: from.Sequence}, nil)
 	return err
 }
 
@@ -235,12 +235,12 @@ func (h *Host) OpenShards(ctx context.Context, from *Site, lineage uint32, fork 
 	if h.UsesFormat(base.Format070) {
 		section = &logentry.Guards{Replace: true, Changes: guards}
 	}
-	_, err := h.tellShards(ctx, open, section)
+	_, err := h.proposeToAllShards(ctx, open, section)
 	return err
 }
 
-// tellShards commits a command on every shard, and returns the highest of their versions. guards may be nil.
-func (h *Host) tellShards(ctx context.Context, change logentry.Site, guards *logentry.Guards) (base.Version, error) {
+// proposeToAllShards commits a command on every shard, and returns the highest of their versions. guards may be nil.
+func (h *Host) proposeToAllShards(ctx context.Context, change logentry.Site, guards *logentry.Guards) (base.Version, error) {
 	versions := make([]base.Version, len(h.Shards))
 	var all errgroup.Group
 	all.SetLimit(h.parallel(maxParallelSiteCommands))

@@ -224,7 +224,7 @@ func TestViewThatOutlastsItsLocks(t *testing.T) {
 				time.Sleep(100 * netLatency)
 			}
 		}))
-		if !errors.Is(err, base.ErrConflict) || !strings.Contains(err.Error(), "read fewer keys") || held != maxOutlasted {
+		if !errors.Is(err, base.ErrConflict) || !strings.Contains(err.Error(), "read fewer keys") || held != maxRunsOutlastingLocks {
 			t.Errorf("node %d: writes were held up %d times: %v", node, held, err)
 		}
 	}
@@ -260,7 +260,7 @@ func TestExpiryBehindReadLocks(t *testing.T) {
 		})
 		return err
 	})
-	time.Sleep(sweepPatience + 4*time.Second)
+	time.Sleep(maxSweepLockDelay + 4*time.Second)
 	if left, err := h.Shards[0].Space.Expired(0, base.Key{}, math.MaxUint64, 0); err != nil || len(left) > 0 {
 		t.Errorf("%d expired keys are left: %v", len(left), err)
 	}

@@ -31,9 +31,9 @@ const (
 	parallelSweeps = 8
 	// sweepTimeout bounds one command. It exceeds the queueing delay under overload, when sweeps must still succeed.
 	sweepTimeout = 5 * time.Second
-	// sweepPatience is how long locks may delay the removal of an expired key. After that, the sweep waits for the locks as a
+	// maxSweepLockDelay is how long locks may delay the removal of an expired key. After that, the sweep waits for the locks as a
 	// write would, for at most resolveTimeout.
-	sweepPatience = 5 * time.Second
+	maxSweepLockDelay = 5 * time.Second
 	// sweepWarnInterval is how long sweeps must keep failing before a warning is logged, and the time between such warnings.
 	sweepWarnInterval = time.Minute
 )
@@ -104,7 +104,7 @@ func (h *Host) sleepWhileIdle(ctx context.Context) (slept bool) {
 // idleFor returns for how long no key or request ID of a shard will expire, provided that nothing is written.
 func (h *Host) idleFor(s *reads.Shard, r *reads.Replica) time.Duration {
 	now := h.ExpiryTime(r)
-	until := h.due[s.ID].IdleUntil(s.Space, r.Machine, now, h.log.Progress(r.Machine).Reached(), h.retention())
+	until := h.expiredFinders[s.ID].IdleUntil(s.Space, r.Machine, now, h.log.Progress(r.Machine).Reached(), h.retention())
 	return time.Duration(max(until, now)-now) * time.Microsecond
 }
 
@@ -115,7 +115,7 @@ func (h *Host) retention() kvfsm.Retention {
 		shares = storage.DefaultShards
 	}
 	requests := int(min(int64(keep.PerShard)*int64(shares), base.NoRequestLimit))
-	return kvfsm.Retention{Requests: requests, Shares: shares, Retention: keep.Retention, Least: h.maxRequestAge}
+	return kvfsm.Retention{Requests: requests, Shares: shares, Retention: keep.Retention, Least: h.minRequestAge}
 }
 
 // failureStreak distinguishes a persistent failure of sweeps from a transient one.
@@ -181,7 +181,7 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, pace
 	}()
 	keep := h.retention()
 	keep.Limit = limit
-	sweep, expired, err := h.due[s.ID].Find(s.Space, r.Machine, now, h.log.Resolved(r.Machine), keep)
+	sweep, expired, err := h.expiredFinders[s.ID].Find(s.Space, r.Machine, now, h.log.Resolved(r.Machine), keep)
 	full := len(expired) == limit
 	if n := fitSweep(expired); n < len(expired) {
 		sweep.Expired, expired, full = sweep.Expired[:n], expired[:n], true
@@ -201,7 +201,7 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, pace
 	if err := h.log.Propose(ctx, txn); err != nil {
 		return false, err
 	}
-	if h.isHeldBack(s, r, expired) && h.insist(ctx, s, sweep) && !h.isHeldBack(s, r, expired) {
+	if h.isHeldBack(s, r, expired) && h.sweepWithPrecedence(ctx, s, sweep) && !h.isHeldBack(s, r, expired) {
 		return true, nil
 	}
 	moreKeys := full && pace.advanced(expired, now)
@@ -212,7 +212,7 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, pace
 // locks protect it. Locks that are past their deadline do not count. Their anchor may have no quorum, and waiting for them
 // would hold up the sweeps of all shards.
 func (h *Host) isHeldBack(s *reads.Shard, r *reads.Replica, expired []storage.Expired) bool {
-	if h.raft == nil || len(expired) == 0 || expired[0].At+uint64(sweepPatience.Microseconds()) > h.ExpiryTime(r) {
+	if h.raft == nil || len(expired) == 0 || expired[0].At+uint64(maxSweepLockDelay.Microseconds()) > h.ExpiryTime(r) {
 		return false
 	}
 	if r.Machine.HasOverdueLock(expired[0].Key, base.VersionAt(h.Now())) {
@@ -222,10 +222,10 @@ func (h *Host) isHeldBack(s *reads.Shard, r *reads.Replica, expired []storage.Ex
 	return err == nil && len(left) > 0 && left[0] == expired[0]
 }
 
-// insist repeats a sweep with a check of its first key added. The check makes the command wait until that key is unlocked, and
-// makes other transactions give way (see "Precedence" in WAITING.md). Otherwise overlapping read locks could keep the key
-// forever, and a full page of such keys would block the removal of all keys that expire later.
-func (h *Host) insist(ctx context.Context, s *reads.Shard, sweep logentry.Sweep) (done bool) {
+// sweepWithPrecedence repeats a sweep with a check of its first key added. The check makes the command wait until that key is
+// unlocked, and makes other transactions give way (see "Precedence" in WAITING.md). Otherwise overlapping read locks could keep
+// the key forever, and a full page of such keys would block the removal of all keys that expire later.
+func (h *Host) sweepWithPrecedence(ctx context.Context, s *reads.Shard, sweep logentry.Sweep) (done bool) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	sweep.RequestsTo, sweep.GeneratedTo = 0, 0

@@ -75,7 +75,7 @@ func TestHistoryThatNobodyWatchesIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { h.Close(); _ = store.Close() }()
-	if err := h.keeper(logentry.StepKeep)(t.Context(), 0, base.All(), base.VersionAt(time.Now().Add(2*time.Minute))); err != nil {
+	if err := h.keepFunc(logentry.StepKeep)(t.Context(), 0, base.All(), base.VersionAt(time.Now().Add(2*time.Minute))); err != nil {
 		t.Fatal(err)
 	}
 	for range 5 {
@@ -141,7 +141,7 @@ func TestExpiryBesideALockThatCannotBeEnded(t *testing.T) {
 	}
 	c.stop(4)
 	c.stop(5)
-	time.Sleep(sweepPatience + 2*time.Second)
+	time.Sleep(maxSweepLockDelay + 2*time.Second)
 	for n := range 12 {
 		var writes []base.Write
 		for i := range sweepLimit {

@@ -13,8 +13,8 @@ const (
 	truncatePoll = 20 * time.Millisecond
 	// maxReplay is how many entries a new replica may replay from the start of the log. For a longer log, a snapshot is cheaper.
 	maxReplay = 1000
-	// replayedLogs bounds the size of those entries to RaftConfig.LogBytes / replayedLogs.
-	replayedLogs = 256
+	// replayBytesDivisor bounds the size of those entries to RaftConfig.LogBytes / replayBytesDivisor.
+	replayBytesDivisor = 256
 )
 
 // appendEmptyEntry adds a no-op entry to the log of a group. It is accepted even when disks are full.
@@ -40,7 +40,7 @@ func (l *raftLog) truncateLog(ctx context.Context, g *groupLog) error {
 		return first > 1 && r != nil && r.Group.Index() > 0, last, err
 	}
 	truncated, last, err := isTruncated()
-	short := l.cfg.LogBytes / replayedLogs
+	short := l.cfg.LogBytes / replayBytesDivisor
 	if err != nil || truncated || !adopted && last <= maxReplay && l.engine.LogBytes(g.ID) <= short {
 		return err
 	}

@@ -20,7 +20,7 @@ func (tx *Tx) Require(key base.Key, cond base.Cond) error {
 	}
 	check := base.Write{Kind: base.WriteCheck, Key: key, Cond: cond}
 	if err := mayWrite(tx.guard, &check); err != nil {
-		tx.unrecorded = err
+		tx.recordErr = err
 		return err
 	}
 	tx.required = slices.DeleteFunc(tx.required, func(w base.Write) bool { return w.Key == key })

@@ -125,7 +125,7 @@ const maxParallelWrites = 64
 func (h *Host) IndependentWrites(ctx context.Context, writes []base.Write) []base.Result {
 	results := make([]base.Result, len(writes))
 	_, bounded := ctx.Deadline()
-	patience := min(time.Duration(h.cfg.CallTimeout), requestTimeout)
+	timeout := min(time.Duration(h.cfg.CallTimeout), requestTimeout)
 	var stuck sync.Map // groups in which a write has timed out; a standalone node counts as one group
 	var workers errgroup.Group
 	workers.SetLimit(h.parallel(maxParallelWrites))
@@ -136,11 +136,11 @@ func (h *Host) IndependentWrites(ctx context.Context, writes []base.Write) []bas
 				group = h.GroupOf(h.ShardOf(r.Key))
 			}
 			if _, found := stuck.Load(group); found {
-				r.Err = fmt.Errorf("%w: the write was not attempted because another write to the same replicas timed out after %v", base.ErrUnavailable, patience)
+				r.Err = fmt.Errorf("%w: the write was not attempted because another write to the same replicas timed out after %v", base.ErrUnavailable, timeout)
 				return nil
 			}
 			r.Sum, r.Version, r.Err = h.Add(ctx, &writes[i], base.RequestID{})
-			if !bounded && patience > 0 && time.Since(began) >= patience && (errors.Is(r.Err, base.ErrUnavailable) || errors.Is(r.Err, base.ErrIndeterminate)) {
+			if !bounded && timeout > 0 && time.Since(began) >= timeout && (errors.Is(r.Err, base.ErrUnavailable) || errors.Is(r.Err, base.ErrIndeterminate)) {
 				stuck.Store(group, true)
 			}
 			return nil
@@ -163,6 +163,6 @@ func (h *Host) Barrier(ctx context.Context) error {
 	return fmt.Errorf("%w: %v", base.ErrUnavailable, err)
 }
 
-// parallel returns how many commands one call may have in flight: at most most, and few enough that the call does not trigger
+// parallel returns how many commands one call may have in flight: at most limit, and few enough that the call does not trigger
 // admission control by itself.
-func (h *Host) parallel(most int) int { return min(most, max(h.cfg.MaxInFlight/2, 1)) }
+func (h *Host) parallel(limit int) int { return min(limit, max(h.cfg.MaxInFlight/2, 1)) }

@@ -11,7 +11,7 @@ import (
 )
 
 // paymentsInto returns a node of a cluster in which each payment adds a short-lived key of its own to a primary on shard 0. No two
-// payments conflict, the primary has far fewer than fewKeys live keys, and some of them are always locked.
+// payments conflict, the primary has far fewer than maxPointDeletes live keys, and some of them are always locked.
 func paymentsInto(t *testing.T) (h *Host, primary string) {
 	const latency = 2 * time.Millisecond
 	c := onThree(t, 3)
