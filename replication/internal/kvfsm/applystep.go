@@ -23,7 +23,7 @@ func (m *Machine) applyStep(b *storage.Batch, cmd *logentry.Command, res *logent
 		return m.refuse(b, cmd, res)
 	case logentry.StepCommit:
 		if t := m.locks.byTxn[cmd.Step.Txn]; t != nil {
-			return m.resolve(b, t, cmd, res)
+			return m.commitPrepared(b, t, cmd, res)
 		}
 	case logentry.StepAbort:
 		if t := m.locks.byTxn[cmd.Step.Txn]; t != nil {
@@ -41,15 +41,15 @@ func (m *Machine) applyStep(b *storage.Batch, cmd *logentry.Command, res *logent
 		return m.deleteRange(b, cmd, res)
 	case logentry.StepPolicy:
 		res.Version = m.tick(cmd.Stamp)
-		m.feed(b, res.Version, FeedRecord{Kind: FeedPolicy, Policy: cmd.Policy})
+		m.addFeedRecord(b, res.Version, FeedRecord{Kind: FeedPolicy, Policy: cmd.Policy})
 	default:
 		return fmt.Errorf("%w: unknown step %d", base.ErrCorrupt, cmd.Step.Kind)
 	}
 	return nil
 }
 
-// late reports whether the command's deadline has passed, by its timestamp or by the shard's clock, which never goes back.
-func (m *Machine) late(cmd *logentry.Command) bool {
+// pastDeadline reports whether the command's deadline has passed, by its timestamp or by the shard's clock, which never goes back.
+func (m *Machine) pastDeadline(cmd *logentry.Command) bool {
 	return max(m.Clock(), cmd.Stamp) > cmd.Step.Deadline
 }
 
@@ -60,15 +60,15 @@ func (m *Machine) tick(stamp base.Version) base.Version {
 	return version
 }
 
-// takes reports whether the shard can prepare or decide a transaction: no lock conflicts with it, and its checks pass. Otherwise
-// res has the reason.
-func (m *Machine) takes(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) (bool, error) {
+// canAccept reports whether the shard can prepare or decide a transaction: no lock conflicts with it, and its checks pass.
+// Otherwise res has the reason.
+func (m *Machine) canAccept(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) (bool, error) {
 	if found, err := m.Recall(b, cmd.Request, cmd.Digest, res); err != nil || found {
 		return false, err
 	}
-	if m.late(cmd) || m.locks.byTxn[cmd.Step.Txn] != nil {
+	if m.pastDeadline(cmd) || m.locks.byTxn[cmd.Step.Txn] != nil {
 		res.Status, res.Version = logentry.StatusExpired, max(m.Clock(), cmd.Stamp) // lets the coordinator choose a later deadline
-		m.waitsAfterGivingWay(cmd)
+		m.recordWaiterAfterGivingWay(cmd)
 		return false, nil
 	}
 	if m.locked(cmd, res) {
@@ -91,11 +91,11 @@ func (m *Machine) takes(b *storage.Batch, cmd *logentry.Command, res *logentry.R
 }
 
 func (m *Machine) prepare(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
-	cmd, err := m.sharing(b, cmd)
+	cmd, err := m.narrowSharedAdds(b, cmd)
 	if err != nil {
 		return err
 	}
-	if takes, err := m.takes(b, cmd, res); err != nil || !takes {
+	if takes, err := m.canAccept(b, cmd, res); err != nil || !takes {
 		return err
 	}
 	res.Version = m.tick(cmd.Stamp)
@@ -127,7 +127,7 @@ func (m *Machine) locked(cmd *logentry.Command, res *logentry.Result) bool {
 	by, blocked := m.locks.blocks(cmd)
 	if blocked {
 		m.locks.byTxn[by.Txn].refuse(res)
-		m.waits(cmd, size, m.locks.byTxn[by.Txn])
+		m.recordWaiter(cmd, size, m.locks.byTxn[by.Txn])
 	} else {
 		m.waiters.passed(m.shard, cmd, size)
 	}
@@ -135,7 +135,7 @@ func (m *Machine) locked(cmd *logentry.Command, res *logentry.Result) bool {
 }
 
 func (m *Machine) decide(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
-	if _, err := m.takes(b, cmd, res); err != nil || res.Replayed || res.Status > logentry.StatusMismatch {
+	if _, err := m.canAccept(b, cmd, res); err != nil || res.Replayed || res.Status > logentry.StatusMismatch {
 		return err
 	}
 	if len(cmd.Shared) > 0 {
@@ -189,7 +189,7 @@ func (m *Machine) expire(b *storage.Batch, cmd *logentry.Command, res *logentry.
 		res.Version = d.At
 		return nil
 	}
-	if !m.late(cmd) {
+	if !m.pastDeadline(cmd) {
 		res.Status = logentry.StatusPending
 		return nil
 	}
@@ -215,9 +215,9 @@ func (m *Machine) endClaim(b *storage.Batch, claim base.RequestID) {
 	}
 }
 
-// resolve commits the prepared writes of a transaction. The commit version is at least the version that the prepare returned,
-// so it is higher than the versions of the locked keys. Other keys may have higher versions.
-func (m *Machine) resolve(b *storage.Batch, t *txnLocks, commit *logentry.Command, res *logentry.Result) error {
+// commitPrepared commits the prepared writes of a transaction. The commit version is at least the version that the prepare
+// returned, so it is higher than the versions of the locked keys. Other keys may have higher versions.
+func (m *Machine) commitPrepared(b *storage.Batch, t *txnLocks, commit *logentry.Command, res *logentry.Result) error {
 	at := commit.Step.At
 	if at < t.cmd.Step.At {
 		return fmt.Errorf("%w: shard %d: transaction decided at %d, prepared at %d", base.ErrCorrupt, m.shard, at, t.cmd.Step.At)
@@ -243,7 +243,7 @@ func (m *Machine) resolve(b *storage.Batch, t *txnLocks, commit *logentry.Comman
 				return err
 			}
 			if head.Version != 0 {
-				m.note(b, storage.Change{Kind: base.EventDelete, Version: at, Key: w.Key, Previous: m.previous(b, w.Key)})
+				m.recordChange(b, storage.Change{Kind: base.EventDelete, Version: at, Key: w.Key, Previous: m.previous(b, w.Key)})
 				m.remove(b, w.Key, head.Version, m.Clock())
 				m.noteDeletion(w)
 			} else if t.cmd.Transient {

@@ -114,8 +114,8 @@ func (m *Machine) dropRecords(b *storage.Batch, cmd *logentry.Command) {
 	}
 }
 
-// some returns up to limit arbitrary IDs from the set.
-func (s *recordSet) some(limit int) (ids []base.RequestID) {
+// sampleIDs returns up to limit arbitrary IDs from the set.
+func (s *recordSet) sampleIDs(limit int) (ids []base.RequestID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for txn := range s.ids {
@@ -129,12 +129,12 @@ func (s *recordSet) some(limit int) (ids []base.RequestID) {
 
 // HasUnfinished reports whether the shard has locks or commit records of any transaction.
 func (m *Machine) HasUnfinished() bool {
-	return m.locks.count.Load() > 0 || len(m.records.some(1)) > 0
+	return m.locks.count.Load() > 0 || len(m.records.sampleIDs(1)) > 0
 }
 
 // CommitRecords returns up to limit of the commit records that the shard stores as an anchor.
 func (m *Machine) CommitRecords(limit int) (all []*CommitRecord, err error) {
-	for _, txn := range m.records.some(limit) {
+	for _, txn := range m.records.sampleIDs(limit) {
 		d, err := LoadCommitRecord(m.store.Space(m.shard), txn)
 		if err != nil {
 			return nil, err

@@ -91,7 +91,7 @@ func Detach(store *storage.Store) (newest base.Version, err error) {
 		}
 		if m.Index() > 0 || len(m.Prepared()) > 0 {
 			machines = append(machines, m)
-			if err := m.end(store); err != nil {
+			if err := m.resolvePrepared(store); err != nil {
 				return 0, err
 			}
 		}
@@ -159,8 +159,8 @@ func Adopt(store *storage.Store, floor base.Version) error {
 	return store.Sync()
 }
 
-// end commits or aborts each transaction that is prepared on the shard, according to the commit records of its anchor.
-func (m *Machine) end(store *storage.Store) error {
+// resolvePrepared commits or aborts each transaction that is prepared on the shard, according to the commit records of its anchor.
+func (m *Machine) resolvePrepared(store *storage.Store) error {
 	b := store.NewBatch()
 	defer b.Release()
 	var res logentry.Result

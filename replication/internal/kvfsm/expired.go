@@ -36,7 +36,7 @@ func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolv
 	if site.Fenced {
 		now = uint64(site.Replayed)
 	}
-	if expired, err = d.readable(space, now, keep.Limit); err != nil {
+	if expired, err = d.findReadable(space, now, keep.Limit); err != nil {
 		return sweep, nil, err
 	}
 	d.expiry.awaitWrites(resolved, now)
@@ -51,10 +51,10 @@ func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolv
 	return sweep, expired, err
 }
 
-// readable returns up to most expired entries whose records can be read. It skips unreadable records, because one of them would
-// fail the whole sweep command.
-func (d *ExpiredFinder) readable(space storage.Space, now uint64, most int) (expired []storage.Expired, err error) {
-	for limit := most; ; limit *= 4 {
+// findReadable returns up to maxEntries expired entries whose records can be read. It skips unreadable records, because one of
+// them would fail the whole sweep command.
+func (d *ExpiredFinder) findReadable(space storage.Space, now uint64, maxEntries int) (expired []storage.Expired, err error) {
+	for limit := maxEntries; ; limit *= 4 {
 		from, first := d.expiry.from(now)
 		found, err := space.Expired(from, first, now, limit)
 		if err != nil {
@@ -70,8 +70,8 @@ func (d *ExpiredFinder) readable(space storage.Space, now uint64, most int) (exp
 		})
 		switch {
 		case len(expired) > 0 || all < limit:
-			d.expiry.seen(expired, now)
-			return expired[:min(most, len(expired))], nil
+			d.expiry.advanceTo(expired, now)
+			return expired[:min(maxEntries, len(expired))], nil
 		case limit >= maxExpiredSearch:
 			d.expiry.moveTo(last + 1)
 			return nil, nil
@@ -82,9 +82,9 @@ func (d *ExpiredFinder) readable(space storage.Space, now uint64, most int) (exp
 // expiryCursor is where the next search for expired keys starts. Everything that expired earlier has been removed. Without the
 // cursor, each search would step over the tombstones that all earlier sweeps have left, until the engine compacts them.
 type expiryCursor struct {
-	at   uint64    // microseconds since the Unix epoch, as in the expiry index
-	key  base.Key  // position among the entries of that time, which may be millions; zero = the first
-	full time.Time // when a search last started at the beginning
+	at             uint64    // microseconds since the Unix epoch, as in the expiry index
+	key            base.Key  // position among the entries of that time, which may be millions; zero = the first
+	lastFullSearch time.Time // when a search last started at the beginning
 }
 
 // fullExpirySearch is how often a search ignores the cursor and starts at the beginning. A leader with a slow clock may write an
@@ -93,33 +93,33 @@ const fullExpirySearch = 5 * time.Minute
 
 // startsOver reports whether the next search starts at the beginning.
 func (c *expiryCursor) startsOver(now uint64) bool {
-	return now < c.at || time.Since(c.full) >= fullExpirySearch
+	return now < c.at || time.Since(c.lastFullSearch) >= fullExpirySearch
 }
 
 func (c *expiryCursor) from(now uint64) (uint64, base.Key) {
 	if c.startsOver(now) {
-		*c = expiryCursor{full: time.Now()}
+		*c = expiryCursor{lastFullSearch: time.Now()}
 	}
 	return c.at, c.key
 }
 
 func (c *expiryCursor) moveTo(at uint64) { c.at, c.key = at, base.Key{} }
 
-// seen moves the cursor to the first entry that a search found, since a transaction's lock may prevent its removal. If the
+// advanceTo moves the cursor to the first entry that a search found, since a transaction's lock may prevent its removal. If the
 // search found nothing, the cursor moves to now.
-func (c *expiryCursor) seen(found []storage.Expired, now uint64) {
+func (c *expiryCursor) advanceTo(found []storage.Expired, now uint64) {
 	if c.moveTo(now); len(found) > 0 {
 		c.at, c.key = found[0].At, found[0].Key
 	}
 }
 
-// lateWrites bounds how long the cursor waits for writes in flight. Without the bound, it would never advance on an idle shard.
-const lateWrites = 30 * time.Second
+// maxWriteDelay bounds how long the cursor waits for writes in flight. Without the bound, it would never advance on an idle shard.
+const maxWriteDelay = 30 * time.Second
 
 // awaitWrites holds the cursor back to the earliest time at which a write that is not yet applied could expire. A TTL counts from
 // the write's version, which can be as low as resolved.
 func (c *expiryCursor) awaitWrites(resolved base.Version, now uint64) {
-	if at := max(uint64(resolved), now-min(now, uint64(lateWrites.Microseconds()))); at < c.at {
+	if at := max(uint64(resolved), now-min(now, uint64(maxWriteDelay.Microseconds()))); at < c.at {
 		c.moveTo(at)
 	}
 }

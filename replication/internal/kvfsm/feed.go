@@ -98,12 +98,14 @@ func (w WatchedRange) serves(r base.Range) bool {
 	return !w.KeysOnly && w.isFeed() == (r == base.Feed()) && w.Range.Covers(r)
 }
 
-// feeds reports whether the shard records the feed.
-func (m *Machine) feeds() bool { return slices.ContainsFunc(m.history.list(), WatchedRange.isFeed) }
+// recordsFeed reports whether the shard records the feed.
+func (m *Machine) recordsFeed() bool {
+	return slices.ContainsFunc(m.history.list(), WatchedRange.isFeed)
+}
 
-// feed adds a record to the history, if the shard records the feed.
-func (m *Machine) feed(b *storage.Batch, version base.Version, record FeedRecord) {
-	if !m.feeds() {
+// addFeedRecord adds a record to the history, if the shard records the feed.
+func (m *Machine) addFeedRecord(b *storage.Batch, version base.Version, record FeedRecord) {
+	if !m.recordsFeed() {
 		return
 	}
 	record.Shard = m.shard
@@ -113,7 +115,7 @@ func (m *Machine) feed(b *storage.Batch, version base.Version, record FeedRecord
 
 // endFeed stops recording the feed.
 func (m *Machine) endFeed(b *storage.Batch) {
-	if m.feeds() {
+	if m.recordsFeed() {
 		m.saveWatched(b, slices.DeleteFunc(slices.Clone(m.history.list()), WatchedRange.isFeed))
 	}
 }

@@ -95,7 +95,7 @@ func TestViewAndBatchDoNotBothGiveWay(t *testing.T) {
 		b.do(logentry.StatusLocked, stampedNow(batch))
 		b.do(logentry.StatusApplied, stepNow(logentry.StepAbort, payment))
 	}
-	time.Sleep(precedenceLasts / 2)
+	time.Sleep(precedenceDuration / 2)
 	if b.givesWay(view) && b.givesWay(batch) {
 		t.Errorf("nothing is locked, and both give way; so does a payment on another key: %v",
 			b.givesWay(stepNow(logentry.StepPrepare, 12, put("other", ""))))
@@ -132,7 +132,7 @@ func TestTwoBatchesDoNotBothGiveWay(t *testing.T) {
 	for i, b := range shards {
 		b.do(logentry.StatusApplied, stepNow(logentry.StepAbort, byte(10+i)))
 	}
-	time.Sleep(precedenceLasts / 2)
+	time.Sleep(precedenceDuration / 2)
 	if shards[1].givesWay(prepares[0]) && shards[0].givesWay(prepares[1]) {
 		t.Error("nothing is locked, and neither batch may prepare, so neither reaches its anchor")
 	}

@@ -156,8 +156,8 @@ func decodeWatched(buf []byte) ([]WatchedRange, error) {
 	return list, nil
 }
 
-// note writes a change into the history if its key is in a watched range.
-func (m *Machine) note(b *storage.Batch, c storage.Change) {
+// recordChange writes a change into the history if its key is in a watched range.
+func (m *Machine) recordChange(b *storage.Batch, c storage.Change) {
 	if slices.ContainsFunc(m.history.list(), func(w WatchedRange) bool { return !w.KeysOnly && w.Range.Contains(c.Key) }) {
 		m.history.add(b, m.shard, &c)
 	} else if c.Kind == base.EventPut {

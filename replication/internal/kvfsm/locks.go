@@ -153,10 +153,10 @@ type lockTable struct {
 		// release is closed when a transaction releases its locks; nil if no goroutine waits.
 		release chan struct{}
 	}
-	recent recent
-	count  atomic.Int64                  // len(visible.byTxn); lets readers skip the mutex while it is 0
-	list   atomic.Pointer[[]PreparedTxn] // cached result of Machine.WriteLocks; nil after a change
-	staged []lockChange
+	recentPrepares recentPrepares
+	count          atomic.Int64                  // len(visible.byTxn); lets readers skip the mutex while it is 0
+	list           atomic.Pointer[[]PreparedTxn] // cached result of Machine.WriteLocks; nil after a change
+	staged         []lockChange
 }
 
 // lockChange is the acquisition (held) or release of a transaction's locks that is not yet reflected in lockTable.visible.
@@ -192,7 +192,7 @@ func (l *lockTable) load(space storage.Space) error {
 // from then on.
 func (l *lockTable) add(cmd *logentry.Command) {
 	t := &txnLocks{Owner: cmd.Step.Owner, cmd: cmd}
-	l.recent.add(t.Txn)
+	l.recentPrepares.add(t.Txn)
 	l.byTxn[t.Txn] = t
 	for i := range cmd.Writes {
 		switch w := &cmd.Writes[i]; {
@@ -297,7 +297,7 @@ func (l *lockTable) show() {
 	l.staged = l.staged[:0]
 	l.count.Store(int64(len(l.visible.byTxn)))
 	l.list.Store(nil)
-	l.recent.show()
+	l.recentPrepares.show()
 }
 
 // wake wakes the goroutines that wait for a release. REQUIRES: visible is locked.
@@ -420,75 +420,75 @@ func (m *Machine) WriteLocks() []PreparedTxn {
 	return list
 }
 
-// recent is a ring buffer of the IDs of the most recently prepared transactions. Prepares are numbered consecutively.
-type recent struct {
-	mu    sync.Mutex    // protects names, and changes of added
+// recentPrepares is a ring buffer of the IDs of the most recently prepared transactions. Prepares are numbered consecutively.
+type recentPrepares struct {
+	mu    sync.Mutex    // protects ids, and changes of added
 	added atomic.Uint64 // number of the newest prepare; incremented before the prepare is visible
-	names [256]base.RequestID
+	ids   [256]base.RequestID
 	shown atomic.Uint64 // number of the newest prepare that Machine.WriteLocks includes
 }
 
-func (r *recent) add(txn base.RequestID) {
+func (r *recentPrepares) add(txn base.RequestID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.names[r.added.Add(1)%uint64(len(r.names))] = txn
+	r.ids[r.added.Add(1)%uint64(len(r.ids))] = txn
 }
 
 // show records that all prepares so far are visible to readers.
-func (r *recent) show() {
+func (r *recentPrepares) show() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.shown.Store(r.added.Load())
 }
 
 // since returns the transactions that were prepared after the given number. all is false if the buffer no longer has them all.
-func (r *recent) since(number uint64) (txns []base.RequestID, all bool) {
+func (r *recentPrepares) since(number uint64) (txns []base.RequestID, all bool) {
 	if r.added.Load() == number { // fast path, because every view calls this for every shard
 		return nil, true
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	added := r.added.Load()
-	if added-number > uint64(len(r.names)) {
+	if added-number > uint64(len(r.ids)) {
 		return nil, false
 	}
 	for n := number + 1; n <= added; n++ {
-		txns = append(txns, r.names[n%uint64(len(r.names))])
+		txns = append(txns, r.ids[n%uint64(len(r.ids))])
 	}
 	return txns, true
 }
 
 // PrepareCount returns the number of the newest prepared transaction that a later call of WriteLocks
 // includes.
-func (m *Machine) PrepareCount() uint64 { return m.locks.recent.shown.Load() }
+func (m *Machine) PrepareCount() uint64 { return m.locks.recentPrepares.shown.Load() }
 
 // PreparedSince returns the transactions that a snapshot shows as prepared, and that may have been prepared after PrepareCount
 // returned known.
 func (m *Machine) PreparedSince(sn *storage.Snapshot, known uint64) ([]PreparedTxn, error) {
-	txns, all := m.locks.recent.since(known)
+	txns, all := m.locks.recentPrepares.since(known)
 	if all && len(txns) == 0 {
 		return nil, nil
 	}
 	return m.preparedIn(sn, txns, all)
 }
 
-// preparedIn returns the transactions with writes that a snapshot shows as prepared. If some is set, it considers only txns.
-func (m *Machine) preparedIn(sn *storage.Snapshot, txns []base.RequestID, some bool) (list []PreparedTxn, err error) {
+// preparedIn returns the transactions with writes that a snapshot shows as prepared. If onlyListed is set, it considers only txns.
+func (m *Machine) preparedIn(sn *storage.Snapshot, txns []base.RequestID, onlyListed bool) (list []PreparedTxn, err error) {
 	found := func(cmd *logentry.Command) {
 		if len(preparedWrites(cmd)) > 0 {
 			list = append(list, PreparedTxn{Owner: cmd.Step.Owner, Writes: cmd.Writes, shared: len(cmd.Shared) > 0})
 		}
 	}
-	if !some {
+	if !onlyListed {
 		err = prepared(sn.Values(m.shard, storage.KindTxn, []byte{preparedPrefix}, 0), found)
 		return list, err
 	}
 	for _, txn := range txns {
-		buf, is, err := sn.Value(m.shard, storage.KindTxn, preparedKey(txn))
+		buf, exists, err := sn.Value(m.shard, storage.KindTxn, preparedKey(txn))
 		if err != nil {
 			return nil, err
 		}
-		if !is {
+		if !exists {
 			continue
 		}
 		cmd, err := logentry.DecodeCommand(buf)

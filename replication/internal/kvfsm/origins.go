@@ -99,7 +99,7 @@ func (s origins) get(id uint64) *origin {
 
 // recall reports whether the entry must be skipped. If it was applied before, recall also returns its results. If it is below the
 // floor of its origin, results is nil.
-func (s origins) recall(e *logentry.Entry) (results []byte, over bool) {
+func (s origins) recall(e *logentry.Entry) (results []byte, skip bool) {
 	o := s[e.Origin]
 	if o == nil {
 		return nil, false

@@ -64,11 +64,11 @@ func (f *requestFinder) find(space storage.Space, index *requestIndex, fenced bo
 }
 
 // awaitsAging reports whether find would now consider more of the remembered requests old enough to remove.
-func (f *requestFinder) awaitsAging(index *requestIndex, least time.Duration) bool {
-	if least <= 0 || index.size() == 0 {
+func (f *requestFinder) awaitsAging(index *requestIndex, minAge time.Duration) bool {
+	if minAge <= 0 || index.size() == 0 {
 		return false
 	}
-	return index.sizeUpTo(f.aging.old) < uint64(index.size()) && time.Since(f.aging.since) >= least
+	return index.sizeUpTo(f.aging.old) < uint64(index.size()) && time.Since(f.aging.since) >= minAge
 }
 
 // nextExpiry returns a time before which no request of the index may be forgotten. It returns 0 after an error, which is left
@@ -95,13 +95,13 @@ type aging struct {
 	since time.Time
 }
 
-// last returns the highest sequence number that is known to have existed for at least the duration least. newest returns the
+// last returns the highest sequence number that is known to have existed for at least minAge. newest returns the
 // current highest sequence number.
-func (a *aging) last(least time.Duration, newest func() (uint64, error)) (uint64, error) {
-	if least <= 0 {
+func (a *aging) last(minAge time.Duration, newest func() (uint64, error)) (uint64, error) {
+	if minAge <= 0 {
 		return math.MaxUint64, nil
 	}
-	if a.since.IsZero() || time.Since(a.since) >= least {
+	if a.since.IsZero() || time.Since(a.since) >= minAge {
 		n, err := newest()
 		if err != nil {
 			return 0, err

@@ -129,7 +129,7 @@ func (p sequencePlace) isApplied(space storage.Space) (bool, error) {
 	if e, err := p.keys.firstFrom(space, p.sequence); err != nil || e.sequence != 0 {
 		return err == nil, err
 	}
-	next, err := readSequenceNumber(space, p.keys.nothing)
+	next, err := readSequenceNumber(space, p.keys.whenEmpty)
 	return next > p.sequence, err
 }
 

@@ -18,12 +18,12 @@ import (
 // Sequence numbers are dense and requests are forgotten oldest first, so the first and the last entry determine their number. When
 // the index becomes empty, a separate entry stores the next sequence number, because all replicas must continue with the same one:
 //
-//	nothing                          -> next sequence number u64
+//	whenEmpty                        -> next sequence number u64
 //
 // A restore may leave a few holes in the sequence. It also records where the restored requests end, see markRestored:
 //
 //	restore                          -> next sequence number u64
-type indexKeys struct{ sequence, nothing, restore byte }
+type indexKeys struct{ sequence, whenEmpty, restore byte }
 
 // requestIndex orders the remembered requests of one class by sequence number.
 type requestIndex struct {
@@ -121,7 +121,7 @@ func (l *requestIndex) open(space storage.Space) error {
 		return err
 	}
 	if oldest.sequence == 0 {
-		next, err := readSequenceNumber(space, l.keys.nothing)
+		next, err := readSequenceNumber(space, l.keys.whenEmpty)
 		l.set(max(next, 1), max(next, 1))
 		return err
 	}
@@ -215,7 +215,7 @@ func (l *requestIndex) forget(b *storage.Batch, shard base.ShardID, to uint64, e
 	}
 	l.set(min(max(l.first, to+1), l.next), l.next)
 	if l.first == l.next {
-		b.Set(shard, storage.KindRequest, []byte{l.keys.nothing}, wire.AppendUint64(nil, l.next))
+		b.Set(shard, storage.KindRequest, []byte{l.keys.whenEmpty}, wire.AppendUint64(nil, l.next))
 	}
 }
 

@@ -120,7 +120,7 @@ func addUse(c *logentry.Command, use, key string) {
 // propose passes a command through the leader and the shard, and describes the result.
 func (s *scenarioRun) propose(c logentry.Command) string {
 	if s.givesWay(&c) {
-		c.Step.Deadline = gaveWay
+		c.Step.Deadline = giveWayDeadline
 		s.do(logentry.StatusExpired, &c)
 		return "gives way"
 	}

@@ -12,10 +12,10 @@ import (
 // Some writes depend on the stored record: an add, a touch, and a put that keeps the expiry. To settle such a write is to turn it
 // into a plain put of the resulting value. A Machine does that when it applies the write, or when it prepares its transaction.
 
-// judges returns the time at which the reads and conditions of a command are evaluated. From command version 2 on, that is the
-// version which the command will get, and which may be later than Machine.now. An add must not increment a number that has expired
-// by the time of its own version.
-func (m *Machine) judges(cmd *logentry.Command) base.Version {
+// evaluationTime returns the time at which the reads and conditions of a command are evaluated. From command version 2 on, that
+// is the version which the command will get, and which may be later than Machine.now. An add must not increment a number that
+// has expired by the time of its own version.
+func (m *Machine) evaluationTime(cmd *logentry.Command) base.Version {
 	if !cmd.IsNew() {
 		return m.now(cmd)
 	}

@@ -12,9 +12,9 @@ import (
 // key against all other uses, and reports its value. The anchor checks the bounds and computes the sums in the order of its log.
 // Each commit then carries its sum back to the key's shard. See "Shared adds" in replication/TRANSACTIONS.md.
 
-// sharing returns a prepare whose Shared list has only the adds that the shard can actually share, each with the key's current
-// value. The remaining adds lock their keys exclusively.
-func (m *Machine) sharing(b *storage.Batch, cmd *logentry.Command) (*logentry.Command, error) {
+// narrowSharedAdds returns a prepare whose Shared list has only the adds that the shard can actually share, each with the key's
+// current value. The remaining adds lock their keys exclusively.
+func (m *Machine) narrowSharedAdds(b *storage.Batch, cmd *logentry.Command) (*logentry.Command, error) {
 	if len(cmd.Shared) == 0 {
 		return cmd, nil
 	}
@@ -42,7 +42,7 @@ func (m *Machine) sharedNumber(cmd *logentry.Command, w *base.Write, rec storage
 	if !rec.Exists() {
 		return 0, logentry.IsPlainAdd(w)
 	}
-	if rec.ExpiresAt != 0 && (!cmd.Concurrent || rec.Expired(uint64(m.judges(cmd)))) {
+	if rec.ExpiresAt != 0 && (!cmd.Concurrent || rec.Expired(uint64(m.evaluationTime(cmd)))) {
 		return 0, false
 	}
 	number, err := base.ParseNumber(rec.Value)
@@ -107,7 +107,7 @@ func (m *Machine) commitShared(b *storage.Batch, w *base.Write, commit *logentry
 		m.putOver(b, &put, at, nil)
 	} else {
 		rec := storage.Record{Version: at, ExpiresAt: logentry.ExpiryOf(&put, at), Value: put.Value}
-		m.note(b, storage.Change{Kind: base.EventPut, Version: at, Key: w.Key, Record: rec})
+		m.recordChange(b, storage.Change{Kind: base.EventPut, Version: at, Key: w.Key, Record: rec})
 	}
 	return nil
 }

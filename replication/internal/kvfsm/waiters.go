@@ -15,16 +15,16 @@ const (
 	// waitBeforePrecedence is how long a command must have been refused before others give way to it. It is longer than most
 	// transactions take.
 	waitBeforePrecedence = 25 * time.Millisecond
-	// precedenceLasts is how long after its last refusal a command is still expected to be retried.
-	precedenceLasts = 500 * time.Millisecond
-	// briefPrecedence replaces precedenceLasts for a small transaction, such as a payment, unless its retries have been further
+	// precedenceDuration is how long after its last refusal a command is still expected to be retried.
+	precedenceDuration = 500 * time.Millisecond
+	// briefPrecedence replaces precedenceDuration for a small transaction, such as a payment, unless its retries have been further
 	// apart. Such a transaction may never return in the same form. It may switch to shared adds, change its anchor, or queue
 	// behind the very transactions that give way to it.
 	briefPrecedence = 60 * time.Millisecond
 	// maxWaiters bounds the keys and ranges for which a group tracks refused commands.
 	maxWaiters = 256
-	// gaveWay is the deadline, far in the past, that GiveWay sets on a step to make the replicas refuse it.
-	gaveWay base.Version = 1
+	// giveWayDeadline is the deadline, far in the past, that GiveWay sets on a step to make the replicas refuse it.
+	giveWayDeadline base.Version = 1
 )
 
 // waiters tracks the commands that were recently refused because of locks. Locks overlap in time, so such a command could starve
@@ -54,7 +54,7 @@ type waiter struct {
 // gets a deadline in the past. Every replica refuses such a step, so its coordinator releases its other locks and retries. If no
 // step has to give way, which is the usual case, GiveWay returns buf itself.
 func (g *GroupMachine) GiveWay(buf []byte) []byte {
-	preceding := g.waiters.preceding()
+	preceding := g.waiters.withPrecedence()
 	if len(preceding) == 0 {
 		return buf
 	}
@@ -65,7 +65,7 @@ func (g *GroupMachine) GiveWay(buf []byte) []byte {
 	changed := false
 	for i := range e.Commands {
 		if cmd, m := &e.Commands[i], g.machineOf(e, i); m != nil && givesWay(cmd, m.shard, preceding) {
-			cmd.Step.Deadline, changed = gaveWay, true
+			cmd.Step.Deadline, changed = giveWayDeadline, true
 		}
 	}
 	if !changed {
@@ -110,17 +110,17 @@ func (w waiter) hinderedBy(cmd *logentry.Command) bool {
 	return false
 }
 
-// waits records a refused command as a waiter for each locked key that it needs. oldest is the oldest transaction that blocks
-// it, on any shard. Nothing is recorded if that transaction is overdue or stuck, because others would then give way to a command
-// that cannot proceed anyway.
-func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
+// recordWaiter records a refused command as a waiter for each locked key that it needs. oldest is the oldest transaction that
+// blocks it, on any shard. Nothing is recorded if that transaction is overdue or stuck, because others would then give way to a
+// command that cannot proceed anyway.
+func (m *Machine) recordWaiter(cmd *logentry.Command, size int, oldest *txnLocks) {
 	large := cmd.Step.Kind == logentry.StepLockReads || cmd.LocksRanges() || max(size, len(cmd.Writes)) >= manyWrites
 	holdsUpOtherKeys := large || size > 1
 	stuck := holdsUpOtherKeys && oldest.stuckAt(cmd.Stamp)
 	if stuck || cmd.Stamp > oldest.Deadline {
 		return
 	}
-	this := waiter{behindView: oldest.cmd.Step.Kind == logentry.StepLockReads, deadline: cmd.Step.Deadline, size: size, lasts: precedenceLasts}
+	this := waiter{behindView: oldest.cmd.Step.Kind == logentry.StepLockReads, deadline: cmd.Step.Deadline, size: size, lasts: precedenceDuration}
 	if cmd.Concurrent && !large {
 		this.lasts = briefPrecedence
 	}
@@ -139,22 +139,22 @@ func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
 	}
 }
 
-// waitsAfterGivingWay records a View or a claim that has given way as a waiter for the locks that would have blocked it. There
-// may always be some write with precedence, so without this it would never be refused for locks, and would never gain precedence
-// itself.
-func (m *Machine) waitsAfterGivingWay(cmd *logentry.Command) {
-	if cmd.Step.Kind != logentry.StepLockReads || cmd.Step.Deadline != gaveWay {
+// recordWaiterAfterGivingWay records a View or a claim that has given way as a waiter for the locks that would have blocked it.
+// There may always be some write with precedence, so without this it would never be refused for locks, and would never gain
+// precedence itself.
+func (m *Machine) recordWaiterAfterGivingWay(cmd *logentry.Command) {
+	if cmd.Step.Kind != logentry.StepLockReads || cmd.Step.Deadline != giveWayDeadline {
 		return
 	}
 	if by, blocked := m.locks.blocks(cmd); blocked {
-		m.waits(cmd, 0, m.locks.byTxn[by.Txn])
+		m.recordWaiter(cmd, 0, m.locks.byTxn[by.Txn])
 	}
 }
 
 // stuckAt reports whether a prepare is so old that its coordinator may be gone. Transactions on other keys must not be stalled
 // until its deadline by giving way to a command that waits for it.
 func (t *txnLocks) stuckAt(now base.Version) bool {
-	return t.cmd.Step.Kind == logentry.StepPrepare && now > t.cmd.Step.At+base.Version(precedenceLasts.Microseconds())
+	return t.cmd.Step.Kind == logentry.StepPrepare && now > t.cmd.Step.At+base.Version(precedenceDuration.Microseconds())
 }
 
 // refused notes a refusal that has just happened.
@@ -170,7 +170,7 @@ func (w *waiters) refused(this waiter) {
 	if !known && len(w.byKeys) >= maxWaiters {
 		return
 	}
-	if now.Sub(earlier.last) <= precedenceLasts {
+	if now.Sub(earlier.last) <= precedenceDuration {
 		this.first, this.deadline, this.size = earlier.first, min(earlier.deadline, this.deadline), max(earlier.size, this.size)
 		this.lasts = max(this.lasts, earlier.lasts, 2*now.Sub(earlier.last))
 	}
@@ -193,20 +193,20 @@ func (w *waiters) passed(shard base.ShardID, cmd *logentry.Command, size int) {
 			delete(w.byKeys, want)
 		}
 	}
-	if now := time.Now(); now.Sub(w.tidied) > precedenceLasts { // followers must tidy here, because only a leader calls preceding
+	if now := time.Now(); now.Sub(w.tidied) > precedenceDuration { // followers must tidy here, because only a leader calls withPrecedence
 		w.tidy(now)
 	}
 	w.count.Store(int64(len(w.byKeys)))
 }
 
-// tidy forgets the commands that were not retried within precedenceLasts. REQUIRES: w.mu is held.
+// tidy forgets the commands that were not retried within precedenceDuration. REQUIRES: w.mu is held.
 func (w *waiters) tidy(now time.Time) {
-	maps.DeleteFunc(w.byKeys, func(_ wanted, one waiter) bool { return now.Sub(one.last) > precedenceLasts })
+	maps.DeleteFunc(w.byKeys, func(_ wanted, one waiter) bool { return now.Sub(one.last) > precedenceDuration })
 	w.tidied = now
 }
 
-// preceding returns the waiters that currently have precedence, so that other commands must give way to them.
-func (w *waiters) preceding() (all map[wanted]waiter) {
+// withPrecedence returns the waiters that currently have precedence, so that other commands must give way to them.
+func (w *waiters) withPrecedence() (all map[wanted]waiter) {
 	if w.count.Load() == 0 {
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 // long after they were written, does not invalidate any reader.
 type watermark struct {
 	removed atomic.Uint64 // no removed key had a version above this
-	late    [2]lag        // for the current lagPeriod, and for all earlier ones
+	lags    [2]lag        // for the current lagPeriod, and for all earlier ones
 	// For queries about one key, removed is split into anyKey, for removals whose keys are unknown, and byKey, by the hash of
 	// the key.
 	anyKey atomic.Uint64
@@ -54,9 +54,9 @@ func (w *watermark) open(clock base.Version) {
 
 // lag records that a transaction's writes were applied with a version that the clock had already passed.
 func (w *watermark) lag(version, clock base.Version) {
-	now, l := uint64(clock), &w.late[0]
+	now, l := uint64(clock), &w.lags[0]
 	if now-l.since > lagPeriod {
-		w.late[1].by, w.late[1].until = max(w.late[1].by, l.by), l.until
+		w.lags[1].by, w.lags[1].until = max(w.lags[1].by, l.by), l.until
 		*l = lag{since: now}
 	}
 	l.by, l.until = max(l.by, now-uint64(version)), now
@@ -75,7 +75,7 @@ func (w *watermark) removeAny(version base.Version) { w.raise(&w.anyKey, version
 
 func (w *watermark) raise(mark *atomic.Uint64, version base.Version) {
 	newest := uint64(version)
-	for _, l := range w.late {
+	for _, l := range w.lags {
 		newest = max(newest, min(uint64(version)+l.by, l.until))
 	}
 	mark.Store(max(mark.Load(), newest))
