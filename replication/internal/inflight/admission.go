@@ -38,7 +38,7 @@ const (
 // not be decided before their deadline. It is safe for concurrent use.
 type Admission struct {
 	limit   int64
-	most    int64 // memory budget for large transactions, and separately for small ones
+	budget  int64 // memory budget for large transactions, and separately for small ones
 	timeout base.CallTimeout
 	waiting atomic.Int64
 	bytes   atomic.Int64
@@ -63,10 +63,10 @@ func NewAdmission(limit int, timeout base.CallTimeout) *Admission {
 
 // NewSmallAdmission is NewAdmission with a memory budget, for a node with little memory. The budget applies to large and to small
 // transactions separately, and is clamped between minWaitingBytes and maxLargeBytes.
-func NewSmallAdmission(limit int, most int64, timeout base.CallTimeout) *Admission {
-	most = min(max(most, minWaitingBytes), maxLargeBytes)
-	a := &Admission{limit: int64(limit), most: most, timeout: timeout, pace: pace{began: time.Now()}, copied: semaphore.NewWeighted(most)}
-	a.pace.returns.Store(maxReturn)
+func NewSmallAdmission(limit int, budget int64, timeout base.CallTimeout) *Admission {
+	budget = min(max(budget, minWaitingBytes), maxLargeBytes)
+	a := &Admission{limit: int64(limit), budget: budget, timeout: timeout, pace: pace{began: time.Now()}, copied: semaphore.NewWeighted(budget)}
+	a.pace.retryRate.Store(maxRetryRate)
 	a.pool.New = func() any { return &Pending{done: make(chan error, 1)} }
 	return a
 }
@@ -103,21 +103,21 @@ func (a *Admission) Reserve(ctx context.Context, txn *logentry.Txn) (release fun
 // Check returns an error if a small transaction would be refused now. Under overload, that saves the work of building a
 // transaction which Enter would only refuse.
 func (a *Admission) Check(ctx context.Context) error {
-	if c := a.crowded(ctx, 0, a.waiting.Load(), a.bytes.Load()); c != nil {
+	if c := a.checkBacklog(ctx, 0, a.waiting.Load(), a.bytes.Load()); c != nil {
 		return a.Overloaded(c)
 	}
 	return nil
 }
 
-// crowded returns an error if too much work is queued ahead of a transaction of the given size. waiting and waitingBytes are the
-// number and the size of the transactions ahead of it.
-func (a *Admission) crowded(ctx context.Context, bytes, waiting, waitingBytes int64) *overloadError {
+// checkBacklog returns an error if too much work is queued ahead of a transaction of the given size. waiting and waitingBytes
+// are the number and the size of the transactions ahead of it.
+func (a *Admission) checkBacklog(ctx context.Context, bytes, waiting, waitingBytes int64) *overloadError {
 	wait := time.Duration(0)
-	deadline, hurried := ctx.Deadline()
-	if ahead := work(waiting, waitingBytes); hurried && ahead >= minAhead {
+	deadline, hasDeadline := ctx.Deadline()
+	if ahead := work(waiting, waitingBytes); hasDeadline && ahead >= minAhead {
 		wait = a.pace.delay(ahead)
 	}
-	full := waiting >= a.limit || bytes <= largeBytes && waitingBytes-a.large.Load() >= min(a.most, maxSmallBytes)
+	full := waiting >= a.limit || bytes <= largeBytes && waitingBytes-a.large.Load() >= min(a.budget, maxSmallBytes)
 	if full || wait > 0 && time.Until(deadline) < wait+wait/waitMargin {
 		return &overloadError{writes: waiting, bytes: waitingBytes, wait: wait}
 	}
@@ -126,11 +126,11 @@ func (a *Admission) crowded(ctx context.Context, bytes, waiting, waitingBytes in
 
 // admit refuses a transaction or copies its values. held is the amount that it has acquired from a.copied.
 func (a *Admission) admit(ctx context.Context, txn *logentry.Txn, bytes, waiting, waitingBytes int64) (held int64, _ error) {
-	if c := a.crowded(ctx, bytes, waiting, waitingBytes); c != nil {
+	if c := a.checkBacklog(ctx, bytes, waiting, waitingBytes); c != nil {
 		return 0, a.Overloaded(c)
 	}
 	if bytes > largeBytes {
-		held = min(bytes, a.most)
+		held = min(bytes, a.budget)
 		if !a.copied.TryAcquire(held) {
 			ctx, cancel := a.timeout.Bound(ctx)
 			defer cancel()
@@ -181,7 +181,7 @@ func (a *Admission) pending(txn *logentry.Txn, bytes int64) *Pending {
 func (a *Admission) Overloaded(cause error) *base.Error {
 	a.refused.Add(1)
 	e := NotApplied(cause)
-	e.RetryAfter = min(max(a.pace.book(work(a.waiting.Load(), a.bytes.Load())), minRetryAfter), maxRetryAfter)
+	e.RetryAfter = min(max(a.pace.scheduleRetry(work(a.waiting.Load(), a.bytes.Load())), minRetryAfter), maxRetryAfter)
 	e.RetryAfter += rand.N(e.RetryAfter/2) - e.RetryAfter/4
 	return e
 }

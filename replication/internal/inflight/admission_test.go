@@ -88,7 +88,7 @@ func TestQuietLogIsNotSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := NewAdmission(100_000, 0)
 		for range 3 {
-			for range 2 * paceLook {
+			for range 2 * windowCheckWork {
 				time.Sleep(100 * time.Millisecond)
 				a.Answer(enter(t, a, 1)[0], nil)
 			}

@@ -33,17 +33,17 @@ type attempt struct {
 type participantState uint8
 
 const (
-	open     participantState = iota // not prepared yet, or to be prepared again after a lock conflict
-	refused                          // holds no locks, and is not asked again
-	prepared                         // holds its locks, or may hold them; for the anchor: has decided
+	unprepared participantState = iota // not prepared yet, or to be prepared again after a lock conflict
+	refused                            // holds no locks, and is not asked again
+	prepared                           // holds its locks, or may hold them; for the anchor: has decided
 )
 
-// run makes one attempt, and calls then once no locks block it. If run returns a conflict, the attempt's locks are released and
-// the transaction must be retried. Otherwise the transaction has ended.
-func (a *attempt) run(ctx context.Context, met *Conflicts, then func(*attempt) error) (*conflict, error) {
+// run makes one attempt, and calls onLocked once no locks block it. If run returns a conflict, the attempt's locks are released
+// and the transaction must be retried. Otherwise the transaction has ended.
+func (a *attempt) run(ctx context.Context, conflicts *Conflicts, onLocked func(*attempt) error) (*conflict, error) {
 	for {
-		err := a.ask(ctx)
-		if home := &a.txn.Parts[a.home].Result; a.over(home) { // the other participants do not matter
+		err := a.prepareAndDecide(ctx)
+		if home := &a.txn.Parts[a.home].Result; a.alreadyDecided(home) { // the other participants do not matter
 			a.startAbort(ctx)
 			a.txn.Result = *home
 			return nil, nil
@@ -56,15 +56,15 @@ func (a *attempt) run(ctx context.Context, met *Conflicts, then func(*attempt) e
 		}
 		switch blocked, mayWait := a.blocked(); {
 		case blocked == nil:
-			err := then(a)
+			err := onLocked(a)
 			return a.retry, err
 		case a.handovers > 0 && blocked.by != (logentry.Owner{}):
 			a.handovers--
-		case a.adopts(met) || !mayWait:
+		case a.adopts(conflicts) || !mayWait:
 			a.abort(ctx)
 			return blocked, nil
 		default:
-			if err := a.ResolveConflict(ctx, blocked.shard, blocked.by, met); err != nil {
+			if err := a.ResolveConflict(ctx, blocked.shard, blocked.by, conflicts); err != nil {
 				a.startAbort(ctx)
 				return nil, err
 			}
@@ -96,14 +96,14 @@ func (a *attempt) blocked() (by *conflict, mayWait bool) {
 	return by, mayWait
 }
 
-// ask prepares the participants that are not prepared yet. If all of them succeed, it asks the anchor to decide.
-func (a *attempt) ask(ctx context.Context) error {
+// prepareAndDecide prepares the participants that are not prepared yet. If all of them succeed, it asks the anchor to decide.
+func (a *attempt) prepareAndDecide(ctx context.Context) error {
 	if a.kind == logentry.StepLockReads {
 		return a.prepare(ctx, len(a.parts))
 	}
 	anchor := &a.txn.Parts[a.txn.Anchor].Result
 	anchor.Reset()
-	if err := a.prepare(ctx, a.txn.Anchor); err != nil || a.over(&a.txn.Parts[a.home].Result) {
+	if err := a.prepare(ctx, a.txn.Anchor); err != nil || a.alreadyDecided(&a.txn.Parts[a.home].Result) {
 		return err
 	}
 	least, until := base.Version(0), a.txn.Until
@@ -135,8 +135,8 @@ func (a *attempt) ask(ctx context.Context) error {
 		}
 		owner.Deadline = min(owner.Deadline, until-2)
 	}
-	step := logentry.Step{Kind: logentry.StepDecide, Owner: owner, At: least, Shards: a.shards(), Outcome: a.known(true)}
-	err := a.propose(ctx, a.txn.Anchor, a.mindingExpiry(a.txn.Anchor, step))
+	step := logentry.Step{Kind: logentry.StepDecide, Owner: owner, At: least, Shards: a.shards(), Outcome: a.collectedResult(true)}
+	err := a.propose(ctx, a.txn.Anchor, a.withExpiryCheck(a.txn.Anchor, step))
 	if anchor.Status == logentry.StatusExpired && owner.Deadline < a.owner.Deadline {
 		anchor.Status = logentry.StatusConflict // what has expired is an item that was read, not the transaction's own deadline
 	}
@@ -155,7 +155,7 @@ func (a *attempt) checkAnchor(ctx context.Context) error {
 		return nil
 	}
 	for i := range a.txn.Parts {
-		if i != a.txn.Anchor && (a.parts[i] == open || a.txn.Parts[i].Result.Status == logentry.StatusConflict) {
+		if i != a.txn.Anchor && (a.parts[i] == unprepared || a.txn.Parts[i].Result.Status == logentry.StatusConflict) {
 			return nil // the transaction is tried again in any case
 		}
 	}
@@ -165,7 +165,7 @@ func (a *attempt) checkAnchor(ctx context.Context) error {
 	}
 	err := a.propose(ctx, a.txn.Anchor, logentry.Step{Kind: a.kind, Owner: a.owner})
 	if !reads && IsNotApplied(err) && errors.Is(err, base.ErrNoSpace) {
-		a.parts[a.txn.Anchor] = refused // skip the check; attempt.record needs no space, and finds the result of a retried request
+		a.parts[a.txn.Anchor] = refused // skip the check; recordRefusal needs no space, and finds the result of a retried request
 		return nil
 	}
 	return undecided(err)
@@ -174,17 +174,17 @@ func (a *attempt) checkAnchor(ctx context.Context) error {
 // mayFail reports whether the stored item can be a reason to refuse a write.
 func mayFail(w base.Write) bool { return w.Cond.Kind != base.CondNone || !w.Settled() }
 
-// known returns the request's result as far as the coordinator has collected it from the participants. The anchor completes and
-// stores it. The anchor adds the results of its own writes, unless it has checked them before, and if applied is set, the version
-// of the puts.
-func (a *attempt) known(applied bool) (res logentry.Result) {
+// collectedResult returns the request's result as far as the coordinator has collected it from the participants. The anchor
+// completes and stores it. The anchor adds the results of its own writes, unless it has checked them before, and if applied is
+// set, the version of the puts.
+func (a *attempt) collectedResult(applied bool) (res logentry.Result) {
 	if a.txn.Request.IsZero() && a.plan == nil {
 		return res
 	}
 	res.Versions = make([]base.Version, a.txn.Writes())
 	for i := range a.txn.Parts {
 		part := &a.txn.Parts[i]
-		if i == a.txn.Anchor && (applied || a.parts[i] == open) {
+		if i == a.txn.Anchor && (applied || a.parts[i] == unprepared) {
 			continue
 		}
 		for j, v := range part.Result.Versions {
@@ -255,14 +255,14 @@ func (a *attempt) commit(ctx context.Context) {
 // result is stored for retries of the request.
 func (a *attempt) refuse(ctx context.Context) error {
 	home, request := &a.txn.Parts[a.home].Result, !a.txn.Request.IsZero()
-	step := logentry.Step{Kind: logentry.StepRefuse, Owner: a.owner, Outcome: a.known(false)}
+	step := logentry.Step{Kind: logentry.StepRefuse, Owner: a.owner, Outcome: a.collectedResult(false)}
 	step.Outcome.Status = logentry.StatusMismatch
 	var err error
 	switch {
-	case a.parts[a.txn.Anchor] == open:
+	case a.parts[a.txn.Anchor] == unprepared:
 		err = a.propose(ctx, a.txn.Anchor, step)
 	case request:
-		err = a.record(ctx, step)
+		err = a.recordRefusal(ctx, step)
 	}
 	if err == nil && home.Status == logentry.StatusLocked { // the request may have been applied, which could be why a condition failed
 		a.retry = &conflict{a.txn.Parts[a.home].Shard, home.Owner}
@@ -273,7 +273,7 @@ func (a *attempt) refuse(ctx context.Context) error {
 	switch {
 	case err != nil && (request || !IsNotApplied(err)): // the transaction is not applied in any case
 		return NotApplied(fmt.Errorf("%w: the rejection could not be recorded: %v", base.ErrUnavailable, err))
-	case a.over(home): // another attempt at the request came first
+	case a.alreadyDecided(home): // another attempt at the request came first
 		a.txn.Result = *home
 	default:
 		a.txn.Merge()
@@ -281,32 +281,32 @@ func (a *attempt) refuse(ctx context.Context) error {
 	return nil
 }
 
-// record stores the refusal of a request on its home shard. The command omits that shard's writes, because a condition that has
-// failed might hold if it were checked again.
-func (a *attempt) record(ctx context.Context, step logentry.Step) error {
+// recordRefusal stores the refusal of a request on its home shard. The command omits that shard's writes, because a condition
+// that has failed might hold if it were checked again.
+func (a *attempt) recordRefusal(ctx context.Context, step logentry.Step) error {
 	one := &logentry.Txn{
 		Request: a.txn.Request, Digest: a.txn.Digest, Home: a.txn.Home,
 		Parts: []logentry.Part{{Shard: a.txn.Parts[a.home].Shard, Command: logentry.Command{Step: step}}},
 	}
 	err := a.Decide(ctx, one)
-	if err == nil && (a.over(&one.Result) || one.Result.Status == logentry.StatusLocked) {
+	if err == nil && (a.alreadyDecided(&one.Result) || one.Result.Status == logentry.StatusLocked) {
 		a.txn.Parts[a.home].Result = one.Result
 	}
 	return err
 }
 
-// over reports whether a shard's result shows that the request ID was already decided.
-func (a *attempt) over(anchor *logentry.Result) bool {
+// alreadyDecided reports whether a shard's result shows that the request ID was already decided.
+func (a *attempt) alreadyDecided(anchor *logentry.Result) bool {
 	return anchor.Replayed || anchor.Status == logentry.StatusReused
 }
 
-// prepare makes the unprepared participants check their parts and lock their keys, except for the part with the index but. After
-// an error, the transaction will never be applied.
-func (a *attempt) prepare(ctx context.Context, but int) error {
+// prepare makes the unprepared participants check their parts and lock their keys, except for the part with the index except.
+// After an error, the transaction will never be applied.
+func (a *attempt) prepare(ctx context.Context, except int) error {
 	var all errgroup.Group
 	for i := range a.txn.Parts {
-		if i != but && a.parts[i] == open {
-			step := a.mindingExpiry(i, logentry.Step{Kind: a.kind, Owner: a.owner})
+		if i != except && a.parts[i] == unprepared {
+			step := a.withExpiryCheck(i, logentry.Step{Kind: a.kind, Owner: a.owner})
 			all.Go(func() error { return a.propose(ctx, i, step) })
 		}
 	}
@@ -330,16 +330,18 @@ func undecided(err error) error {
 	return NotApplied(silent)
 }
 
-// mindingExpiry marks the step for participant i if its writes depend on items that may expire. See logentry.NoExpiry.
-func (a *attempt) mindingExpiry(i int, step logentry.Step) logentry.Step {
-	if a.FormatRaised() && slices.ContainsFunc(a.txn.Parts[i].Command.Writes, findsItem) {
+// withExpiryCheck marks the step for participant i if its writes depend on items that may expire. See logentry.NoExpiry.
+func (a *attempt) withExpiryCheck(i int, step logentry.Step) logentry.Step {
+	if a.FormatRaised() && slices.ContainsFunc(a.txn.Parts[i].Command.Writes, dependsOnStoredItem) {
 		step.Outcome.Until = logentry.NoExpiry
 	}
 	return step
 }
 
-// findsItem reports whether the result of a write depends on a stored item, which may expire before the decision.
-func findsItem(w base.Write) bool { return w.Cond.Kind != base.CondNone || w.Kind == base.WriteDelete }
+// dependsOnStoredItem reports whether the result of a write depends on a stored item, which may expire before the decision.
+func dependsOnStoredItem(w base.Write) bool {
+	return w.Cond.Kind != base.CondNone || w.Kind == base.WriteDelete
+}
 
 // propose proposes a step to a participant, with its part.
 func (a *attempt) propose(ctx context.Context, i int, step logentry.Step) error {

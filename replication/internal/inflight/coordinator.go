@@ -78,19 +78,19 @@ type Coordinator struct {
 
 // Apply decides a transaction on all its shards.
 func (c Coordinator) Apply(ctx context.Context, txn *logentry.Txn) error {
-	return c.gather(ctx, txn, logentry.StepPrepare, func(a *attempt) error { return a.conclude(ctx) })
+	return c.runAttempts(ctx, txn, logentry.StepPrepare, func(a *attempt) error { return a.conclude(ctx) })
 }
 
-// gather runs attempts until one has locked the transaction's keys on all shards without a conflict, and passes that attempt to
-// then.
-func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentry.StepKind, then func(*attempt) error) error {
+// runAttempts runs attempts until one has locked the transaction's keys on all shards without a conflict, and passes that
+// attempt to onLocked.
+func (c Coordinator) runAttempts(ctx context.Context, txn *logentry.Txn, kind logentry.StepKind, onLocked func(*attempt) error) error {
 	deadline := base.Version(0)
-	met := Conflicts{Unclaim: txn.Unclaim, Order: txn.Order}
+	conflicts := Conflicts{Unclaim: txn.Unclaim, Order: txn.Order}
 	var turn *Turn
 	defer func() { turn.End(ctx) }()
 	for {
-		a := &attempt{Coordinator: c, txn: txn, kind: kind, home: txn.Anchor, order: txn.Order, plan: c.planFor(txn, kind, &met)}
-		if turn == nil && c.needsTurn(txn, &met) {
+		a := &attempt{Coordinator: c, txn: txn, kind: kind, home: txn.Anchor, order: txn.Order, plan: c.planFor(txn, kind, &conflicts)}
+		if turn == nil && c.needsTurn(txn, &conflicts) {
 			var err error
 			if turn, err = c.Turns.await(ctx, usesOf(txn, a.plan)); err != nil {
 				return err
@@ -108,36 +108,37 @@ func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentr
 		deadline = c.deadline(a.txn, c.lockTimeout(a.txn, kind), deadline)
 		a.parts = make([]participantState, len(a.txn.Parts))
 		a.owner = logentry.Owner{Txn: base.NewRequestID(), Anchor: a.txn.Parts[a.txn.Anchor].Shard, Deadline: deadline}
-		blocked, err := a.run(ctx, &met, then)
+		blocked, err := a.run(ctx, &conflicts, onLocked)
 		if a.txn != txn {
 			txn.Result, txn.Decision = a.txn.Result, a.txn.Decision
 		}
 		if err != nil && a.plan != nil && (a.plan.adopted || a.plan.linked) {
 			c.Hot.forget()
 		}
-		if blocked == nil && err == nil && outlivedItsItem(txn) {
+		if blocked == nil && err == nil && itemExpiredBeforeDecision(txn) {
 			blocked = &conflict{}
 		}
 		if blocked == nil {
 			return err
 		}
-		if err := c.ResolveConflict(ctx, blocked.shard, blocked.by, &met); err != nil {
+		if err := c.ResolveConflict(ctx, blocked.shard, blocked.by, &conflicts); err != nil {
 			return err
 		}
 	}
 }
 
 // needsTurn reports whether a transaction should wait for its turn before the next attempt. One with a claim must not: it holds locks.
-func (c Coordinator) needsTurn(txn *logentry.Txn, met *Conflicts) bool {
+func (c Coordinator) needsTurn(txn *logentry.Txn, conflicts *Conflicts) bool {
 	if c.Turns == nil || !txn.Parts[0].Command.Concurrent || txn.Unclaim != nil || txn.HasTurn {
 		return false
 	}
-	return met.count >= ConflictsBeforeTurn || c.Turns.Contended(txn, nil)
+	return conflicts.count >= ConflictsBeforeTurn || c.Turns.Contended(txn, nil)
 }
 
-// outlivedItsItem reports whether a write-only transaction on one shard, which used an adopted anchor, was refused because an item
-// expired between the prepare and the decision. Its caller has read nothing and does not expect a conflict, so gather retries it.
-func outlivedItsItem(txn *logentry.Txn) bool {
+// itemExpiredBeforeDecision reports whether a write-only transaction on one shard, which used an adopted anchor, was refused
+// because an item expired between the prepare and the decision. Its caller has read nothing and does not expect a conflict, so
+// runAttempts retries it.
+func itemExpiredBeforeDecision(txn *logentry.Txn) bool {
 	cmd := &txn.Parts[0].Command
 	return txn.Result.Status == logentry.StatusConflict && len(txn.Parts) == 1 && len(cmd.Reads)+len(cmd.Ranges) == 0
 }
@@ -154,19 +155,19 @@ func (c Coordinator) lockTimeout(txn *logentry.Txn, kind logentry.StepKind) time
 	return timeout
 }
 
-// deadline returns the time after which other nodes may abort an attempt that begins now. before is the deadline of the previous
+// deadline returns the time after which other nodes may abort an attempt that begins now. previous is the deadline of the last
 // attempt. The transaction keeps that deadline, and with it its age, while at least half of the timeout is left.
 //
 // Shards compare deadlines with their own clocks, which are ahead of this node's if a node with a fast clock has written to
 // them. The timeout therefore counts from the latest clock that this node has seen. A shard that is even further ahead refuses
 // the prepare and reports its clock.
-func (c Coordinator) deadline(txn *logentry.Txn, timeout time.Duration, before base.Version) base.Version {
+func (c Coordinator) deadline(txn *logentry.Txn, timeout time.Duration, previous base.Version) base.Version {
 	now := base.VersionAt(c.Now())
 	for i := range txn.Parts {
 		now = max(now, c.Clock(txn.Parts[i].Shard))
 	}
-	if before >= now+base.Version((timeout/2).Microseconds()) {
-		return before
+	if previous >= now+base.Version((timeout/2).Microseconds()) {
+		return previous
 	}
 	return now + base.Version(timeout.Microseconds())
 }
@@ -190,17 +191,17 @@ type Conflicts struct {
 // ResolveConflict deals with the transaction by, which holds a conflicting lock on a shard. It waits for the lock to be
 // released, commits that transaction if it is decided, or aborts it if its deadline has passed. If by is zero, ResolveConflict
 // only backs off.
-func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by logentry.Owner, met *Conflicts) error {
-	if met.count++; met.count == 1 {
-		met.first = time.Now()
-		if met.Unclaim != nil {
-			met.Unclaim()
+func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by logentry.Owner, conflicts *Conflicts) error {
+	if conflicts.count++; conflicts.count == 1 {
+		conflicts.first = time.Now()
+		if conflicts.Unclaim != nil {
+			conflicts.Unclaim()
 		}
-		if met.Order != nil {
-			met.Order.Blocked()
+		if conflicts.Order != nil {
+			conflicts.Order.Blocked()
 		}
 	}
-	if c.CallTimeout.Over(ctx, met.first) {
+	if c.CallTimeout.Over(ctx, conflicts.first) {
 		return NotApplied(fmt.Errorf("%w: blocked by other transactions: %w", base.ErrUnavailable, c.CallTimeout.Ended(ctx)))
 	}
 	if by != (logentry.Owner{}) {
@@ -215,7 +216,7 @@ func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by
 			return nil
 		}
 	}
-	return Backoff(ctx, met.count)
+	return Backoff(ctx, conflicts.count)
 }
 
 // ResolveLock reads the outcome of a transaction from its anchor, and commits or aborts it on the shard accordingly. pending is

@@ -47,12 +47,12 @@ func (d *Draft) One(w *base.Write, id base.ShardID) {
 	d.writes = append(d.writes[:0], *w)
 	d.Txn.Parts = append(d.Txn.Parts[:0], logentry.Part{Shard: id})
 	d.Txn.Parts[0].Command.Writes = d.writes
-	d.sign(d.writes)
+	d.setDigestAndHome(d.writes)
 }
 
-// sign sets the request's digest and home. The digest distinguishes a retry from a different request with the same ID. The home
-// is the hash that selects the shard which stores the result.
-func (d *Draft) sign(writes []base.Write) {
+// setDigestAndHome sets the request's digest and home. The digest distinguishes a retry from a different request with the same
+// ID. The home is the hash that selects the shard which stores the result.
+func (d *Draft) setDigestAndHome(writes []base.Write) {
 	if !d.Txn.Request.IsZero() {
 		d.Txn.Digest = logentry.Digest(writes)
 		d.Txn.Home = xxhash.Sum64String(leastKey(writes).Primary)
@@ -74,7 +74,7 @@ func leastKey(writes []base.Write) base.Key {
 // Many fills the draft with the writes of a batch, sorted by shard and otherwise in their
 // order.
 func (d *Draft) Many(writes []base.Write, shards int, shardOf func(base.Key) base.ShardID) {
-	d.sign(writes)
+	d.setDigestAndHome(writes)
 	d.shards = slices.Grow(d.shards[:0], len(writes))[:len(writes)]
 	d.starts = slices.Grow(d.starts[:0], shards+1)[:shards+1]
 	clear(d.starts)
@@ -103,7 +103,7 @@ func (d *Draft) Many(writes []base.Write, shards int, shardOf func(base.Key) bas
 
 // Together fills the draft with the writes of a batch on one shard.
 func (d *Draft) Together(writes []base.Write, id base.ShardID) {
-	d.sign(writes)
+	d.setDigestAndHome(writes)
 	d.writes = append(d.writes[:0], writes...)
 	d.Txn.Parts = append(d.Txn.Parts[:0], logentry.Part{Shard: id, Command: logentry.Command{Writes: d.writes}})
 }

@@ -16,12 +16,12 @@ const conflictsBeforeAdoption = 2
 const conflictsBeforeYielding = 12
 
 // planFor returns the hot key plan for the next attempt at a transaction, or nil if the transaction keeps its default anchor.
-func (c Coordinator) planFor(txn *logentry.Txn, kind logentry.StepKind, met *Conflicts) *plan {
+func (c Coordinator) planFor(txn *logentry.Txn, kind logentry.StepKind, conflicts *Conflicts) *plan {
 	if c.Hot == nil || kind != logentry.StepPrepare || !eligible(txn) || !c.HotFormatRaised() {
 		return nil
 	}
 	hits := 0
-	if met.count == 0 {
+	if conflicts.count == 0 {
 		hits = 1
 	}
 	if p := c.Hot.plan(txn, hits); p != nil {
@@ -56,12 +56,12 @@ func arrange(txn *logentry.Txn, p *plan) *logentry.Txn {
 
 // Blocked records that locks have blocked a transaction within one Raft group. res names their owner. Blocked reports whether the
 // transaction has adopted the owner's anchor, in which case the caller must continue with Apply.
-func (c Coordinator) Blocked(txn *logentry.Txn, res *logentry.Result, met *Conflicts) bool {
-	return c.blockedAt(txn, &txn.Parts[res.Part], res, nil, met)
+func (c Coordinator) Blocked(txn *logentry.Txn, res *logentry.Result, conflicts *Conflicts) bool {
+	return c.blockedAt(txn, &txn.Parts[res.Part], res, nil, conflicts)
 }
 
 // blockedAt is Blocked for any attempt; p is its plan.
-func (c Coordinator) blockedAt(txn *logentry.Txn, part *logentry.Part, res *logentry.Result, p *plan, met *Conflicts) (adopted bool) {
+func (c Coordinator) blockedAt(txn *logentry.Txn, part *logentry.Part, res *logentry.Result, p *plan, conflicts *Conflicts) (adopted bool) {
 	if c.Hot == nil || !eligible(txn) {
 		return false
 	}
@@ -74,15 +74,15 @@ func (c Coordinator) blockedAt(txn *logentry.Txn, part *logentry.Part, res *loge
 	if p != nil && p.anchor == res.Owner.Anchor && p.sharesAll(part) {
 		return false // the anchors already agree, so the conflict has another cause
 	}
-	met.shared++
+	conflicts.shared++
 	enough := conflictsBeforeAdoption
 	if p != nil && p.anchor < res.Owner.Anchor { // of two anchors that block each other, the higher one yields first
 		enough = conflictsBeforeYielding
 	}
-	if met.shared < enough {
+	if conflicts.shared < enough {
 		return false
 	}
-	met.shared = 0
+	conflicts.shared = 0
 	return c.Hot.adopt(part, res.Owner.Anchor)
 }
 
@@ -92,10 +92,10 @@ func (p *plan) sharesAll(part *logentry.Part) bool {
 }
 
 // adopts records the locks that have blocked the attempt, and reports whether the next attempt should use their owner's anchor.
-func (a *attempt) adopts(met *Conflicts) (adopted bool) {
+func (a *attempt) adopts(conflicts *Conflicts) (adopted bool) {
 	for i := range a.txn.Parts {
 		part := &a.txn.Parts[i]
-		if part.Result.Status == logentry.StatusLocked && a.kind == logentry.StepPrepare && a.blockedAt(a.txn, part, &part.Result, a.plan, met) {
+		if part.Result.Status == logentry.StatusLocked && a.kind == logentry.StepPrepare && a.blockedAt(a.txn, part, &part.Result, a.plan, conflicts) {
 			adopted = true
 		}
 	}

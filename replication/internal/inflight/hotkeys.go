@@ -27,8 +27,8 @@ const (
 	// adoptionPeriod is how long an adopted anchor is used. Periods begin at the same time on all nodes. Otherwise the nodes could
 	// keep adopting an anchor from one another after the key that it was chosen for has cooled down.
 	adoptionPeriod = 5 * time.Second
-	// linkLasts is how long hot keys follow a leader key after the last transaction that connected them to it. See link.
-	linkLasts = 2 * time.Second
+	// linkDuration is how long hot keys follow a leader key after the last transaction that connected them to it. See link.
+	linkDuration = 2 * time.Second
 	// maxAdopted bounds the keys with an adopted anchor.
 	maxAdopted = 1024
 )
@@ -205,7 +205,7 @@ func (h *HotKeys) plan(txn *logentry.Txn, hits int) *plan {
 // appendLeader appends the leader of a key, if it has one that is still hot. REQUIRES: h.mu is held.
 func (h *HotKeys) appendLeader(candidates []candidate, hash uint64, now time.Time) []candidate {
 	s := h.slot(hash)
-	if s.hash != hash || now.Sub(s.link.seen) > linkLasts {
+	if s.hash != hash || now.Sub(s.link.seen) > linkDuration {
 		return candidates
 	}
 	count := h.count(s.link.hash, 0, now)

@@ -81,7 +81,7 @@ func TestConnectedHotKeysGetOneAnchor(t *testing.T) {
 				t.Fatalf("payment %d has the anchor %d, want %d", i, got, first)
 			}
 		}
-		for range linkLasts.Milliseconds() {
+		for range linkDuration.Milliseconds() {
 			anchorOf(1, 2)
 			anchorOf(3, 4)
 		}

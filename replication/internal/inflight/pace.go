@@ -10,15 +10,15 @@ const (
 	workBytes = 4 << 10
 	// paceWindow is the minimum duration of a measurement window. It covers several batches of writes.
 	paceWindow = 50 * time.Millisecond
-	// paceLook is how much work is done between two checks for the end of the window.
-	paceLook = 256
+	// windowCheckWork is how much work is done between two checks for the end of the window.
+	windowCheckWork = 256
 	// A log counts as busy during a window if it was idle for less than 1/idleShare of it.
 	idleShare = 8
-	// The retries of refused callers are scheduled at pace.returns/returnUnit times the log's throughput. minReturn and maxReturn
-	// bound pace.returns, so that factor is between 1/8 and 2.
-	returnUnit = 8
-	minReturn  = 1
-	maxReturn  = 2 * returnUnit
+	// The retries of refused callers are scheduled at pace.retryRate/retryRateUnit times the log's throughput. minRetryRate and
+	// maxRetryRate bound pace.retryRate, so that factor is between 1/8 and 2.
+	retryRateUnit = 8
+	minRetryRate  = 1
+	maxRetryRate  = 2 * retryRateUnit
 	// unprovenWaits caps the expected wait while pace.proven is false, as a multiple of the time for which the backlog has
 	// existed.
 	unprovenWaits = 8
@@ -33,9 +33,9 @@ func work(transactions, bytes int64) int64 { return transactions + bytes/workByt
 type pace struct {
 	began time.Time // the times below are nanoseconds since then
 
-	rate    atomic.Int64 // work per second; 0 if unknown
-	returns atomic.Int64 // rate at which retries are scheduled, see returnUnit
-	booked  atomic.Int64 // time of the last scheduled retry
+	rate        atomic.Int64 // work per second; 0 if unknown
+	retryRate   atomic.Int64 // rate at which retries are scheduled, see retryRateUnit
+	lastRetryAt atomic.Int64 // time of the last scheduled retry
 
 	// proven is set once a backlog has lasted for a whole window. Until then, rate may reflect only the callers' demand, and not
 	// the capacity of the log.
@@ -69,8 +69,8 @@ func (p *pace) finish(units int64, left bool) {
 	if !left && p.refused.Load() {
 		p.empty.Store(p.now())
 	}
-	if n := p.done.Add(units); n/paceLook != (n-units)/paceLook {
-		p.look()
+	if n := p.done.Add(units); n/windowCheckWork != (n-units)/windowCheckWork {
+		p.closeWindowIfDue()
 	}
 }
 
@@ -83,8 +83,8 @@ func (p *pace) start() {
 	}
 }
 
-// look closes the measurement window if it is over, and updates the throughput and the retry rate.
-func (p *pace) look() {
+// closeWindowIfDue closes the measurement window if it is over, and updates the throughput and the retry rate.
+func (p *pace) closeWindowIfDue() {
 	now := p.now()
 	took := now - p.from.Load()
 	if took < int64(paceWindow) || !p.closing.CompareAndSwap(false, true) {
@@ -101,9 +101,9 @@ func (p *pace) look() {
 		p.rate.Store(max(p.rate.Load(), measured))
 	}
 	if busy {
-		p.returns.Store(max(p.returns.Load()/2, minReturn))
+		p.retryRate.Store(max(p.retryRate.Load()/2, minRetryRate))
 	} else {
-		p.returns.Store(min(p.returns.Load()*2, maxReturn))
+		p.retryRate.Store(min(p.retryRate.Load()*2, maxRetryRate))
 	}
 	p.before.Store(done)
 	p.from.Store(now)
@@ -130,20 +130,20 @@ func (p *pace) delay(units int64) time.Duration {
 	return min(p.wait(units), unprovenWaits*time.Duration(p.now()-since))
 }
 
-// book schedules the retry of a refused caller, and returns its RetryAfter. That is the time needed for the waiting work and for
-// the retries that were scheduled earlier.
-func (p *pace) book(waiting int64) time.Duration {
+// scheduleRetry schedules the retry of a refused caller, and returns its RetryAfter. That is the time needed for the waiting
+// work and for the retries that were scheduled earlier.
+func (p *pace) scheduleRetry(waiting int64) time.Duration {
 	p.refused.Store(true)
-	p.look()
+	p.closeWindowIfDue()
 	now := p.now()
-	free, each := now+int64(p.wait(waiting)), int64(p.wait(returnUnit))/max(p.returns.Load(), minReturn)
+	free, each := now+int64(p.wait(waiting)), int64(p.wait(retryRateUnit))/max(p.retryRate.Load(), minRetryRate)
 	for {
-		last := p.booked.Load()
+		last := p.lastRetryAt.Load()
 		next := max(last, free) + each
 		if next-now > int64(maxRetryAfter) {
 			return maxRetryAfter
 		}
-		if p.booked.CompareAndSwap(last, next) {
+		if p.lastRetryAt.CompareAndSwap(last, next) {
 			return time.Duration(next - now)
 		}
 	}

@@ -17,7 +17,7 @@ type ReadLocks struct {
 // LockReads locks all keys and ranges that a transaction has read, until they are released or
 // expire. After an error there are no locks.
 func (c Coordinator) LockReads(ctx context.Context, txn *logentry.Txn) (locks *ReadLocks, _ error) {
-	err := c.gather(ctx, txn, logentry.StepLockReads, func(a *attempt) error {
+	err := c.runAttempts(ctx, txn, logentry.StepLockReads, func(a *attempt) error {
 		locks = &ReadLocks{a: a}
 		c.Holding.locks.Store(locks, nil)
 		return nil

@@ -17,14 +17,14 @@ type UnknownOutcomes struct {
 	Node string // set before the first call; "" on a standalone node
 
 	mu     sync.Mutex // protects what follows
-	byID   map[base.RequestID]end
+	byID   map[base.RequestID]finalOutcome
 	ids    []base.RequestID // a ring buffer once it has maxOutcomes elements
 	oldest int              // index of the oldest ID in the full ring
 	open   map[base.RequestID]*logentry.Txn
 }
 
-// end is the final outcome of a write.
-type end struct {
+// finalOutcome is the final outcome of a write.
+type finalOutcome struct {
 	outcome base.Outcome
 	version base.Version
 }
@@ -44,7 +44,7 @@ func (u *UnknownOutcomes) Name(txn *logentry.Txn, err error) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.byID == nil {
-		u.byID, u.open = map[base.RequestID]end{}, map[base.RequestID]*logentry.Txn{}
+		u.byID, u.open = map[base.RequestID]finalOutcome{}, map[base.RequestID]*logentry.Txn{}
 	}
 	if len(u.ids) < maxOutcomes {
 		u.ids = append(u.ids, named.RequestID)
@@ -78,7 +78,7 @@ func (u *UnknownOutcomes) Settle() {
 	defer u.mu.Unlock()
 	for id, txn := range u.open {
 		if outcome, version, known := txn.Outcome(); known {
-			u.byID[id] = end{outcome, version}
+			u.byID[id] = finalOutcome{outcome, version}
 			delete(u.open, id)
 		}
 	}
