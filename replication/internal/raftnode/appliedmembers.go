@@ -44,9 +44,9 @@ func (n *Node) appliedMembers(ctx context.Context, id base.GroupID) (*dragonboat
 	}
 }
 
-// membersRenewer returns a function that refreshes the cached membership of a replica.
+// membersRefresher returns a function that refreshes the cached membership of a replica.
 // REQUIRES: the caller of that function holds the mutex of the replica.
-func (n *Node) membersRenewer(r ReplicaID) func() {
+func (n *Node) membersRefresher(r ReplicaID) func() {
 	var applied *raftpb.Membership
 	var copied *dragonboat.Membership
 	return func() {

@@ -29,8 +29,8 @@ type connectionEvents struct{ node *Node }
 func (connectionEvents) ConnectionEstablished(string, bool) {}
 
 // ConnectionFailed implements ITransportEvent. The breaker has just tripped.
-func (e connectionEvents) ConnectionFailed(address string, ofCopy bool) {
-	if ofCopy {
+func (e connectionEvents) ConnectionFailed(address string, forSnapshot bool) {
+	if forSnapshot {
 		e.node.resumeSending(address)
 	}
 }

@@ -26,11 +26,11 @@ const (
 	idleBytes = 64 << 10
 	// idleAfterChecks is how many consecutive checks must find at most idleBytes appended before a node counts as idle.
 	idleAfterChecks = 4
-	// restChecks thins out the work of an idle node that has nothing to compact: only one check in restChecks measures its files.
-	restChecks = 16
-	// maxRestBytes bounds the log of an idle node, however much data it has. A busy node may have 4*DefaultLogBytes more, which is
+	// idleCheckStride thins out the work of an idle node that has nothing to compact: only one in this many checks measures its files.
+	idleCheckStride = 16
+	// maxIdleLogBytes bounds the log of an idle node, however much data it has. A busy node may have 4*DefaultLogBytes more, which is
 	// 1 GiB in total, unless it retains entries for a replica (see planCompaction). A follower that lags further behind is sent a snapshot.
-	maxRestBytes = 768 << 20
+	maxIdleLogBytes = 768 << 20
 	// All logs retain extra entries during snapshot transfers only if the node has at most fewGroups groups, or if its groups
 	// average more than smallGroupBytes. Otherwise a transfer is short enough for the entries that the logs retain anyway.
 	fewGroups       = 3
@@ -57,84 +57,84 @@ const (
 
 // logSizes is the input of planCompaction, in bytes.
 type logSizes struct {
-	logs      int64 // entries of all replicas
-	uncovered int64 // entries after the latest snapshots, in the logs that can take another snapshot now
-	copied    int64 // logs that cannot be truncated now, because a snapshot of their group is being sent or installed
-	lacked    int64 // entries that lagging followers still need, in the groups that this node leads
-	copying   bool  // a snapshot transfer is running somewhere in the cluster, and the logs must retain entries for it
-	disk      int64 // files of the log store
-	data      int64 // live data of the node
-	memTable  int64 // size of a memtable of the store
-	free      int64 // free disk space above the reserve; may be negative
-	idle      bool  // little is being appended
+	logs         int64 // entries of all replicas
+	uncovered    int64 // entries after the latest snapshots, in the logs that can take another snapshot now
+	pinned       int64 // logs that cannot be truncated now, because a snapshot of their group is being sent or installed
+	followerLag  int64 // entries that lagging followers still need, in the groups that this node leads
+	transferring bool  // a snapshot transfer is running somewhere in the cluster, and the logs must retain entries for it
+	disk         int64 // files of the log store
+	data         int64 // live data of the node
+	memTable     int64 // size of a memtable of the store
+	free         int64 // free disk space above the reserve; may be negative
+	idle         bool  // little is being appended
 }
 
 // compactionPlan is what to do about the size of the logs.
 type compactionPlan struct {
 	compact bool  // take snapshots, and truncate the logs
 	keep    int64 // total bytes that the logs retain after the truncation
-	// keepLacked makes the logs also retain the entries that lagging followers need, which would otherwise need a snapshot transfer.
-	keepLacked bool
-	rewrite    bool // rewrite the files, because they hold many removed entries
-	diskLow    bool // the disk is too full for a log of the usual size
+	// keepFollowerLag makes the logs also retain the entries that lagging followers need, which would otherwise need a snapshot transfer.
+	keepFollowerLag bool
+	rewrite         bool // rewrite the files, because they hold many removed entries
+	diskLow         bool // the disk is too full for a log of the usual size
 }
 
-// planCompaction decides whether the logs of a node are compacted, and how far. small is Config.LogBytes, the size that the logs
-// of an idle node may always have.
+// planCompaction decides whether the logs of a node are compacted, and how far. targetBytes is Config.LogBytes, the size that the
+// logs of an idle node may always have.
 //
 // A lagging follower is sent entries as long as the log has them, and a snapshot otherwise. The logs retain a quarter of the size
 // of the data, since sending more entries would cost more than a snapshot. Each compaction costs a flush of the store, so the
-// logs of a busy node grow by 2*small before the next one. The logs never take more than a quarter of the sum of their own files
-// and the free disk space.
+// logs of a busy node grow by 2*targetBytes before the next one. The logs never take more than a quarter of the sum of their own
+// files and the free disk space.
 //
 // A replica that receives a snapshot then needs the entries that follow it, from whichever node leads once the snapshot is
 // installed. So during snapshot transfers, all logs retain as many bytes as another transfer would cost. A leader does the same for
 // a lagging follower. If those entries were truncated, the replica would need one snapshot after another for as long as writes continue.
-func planCompaction(s logSizes, small int64) compactionPlan {
+func planCompaction(s logSizes, targetBytes int64) compactionPlan {
 	share := max(s.free/4+s.disk/4, 0) // free may be MaxInt64
-	keep, copied := min(max(s.data/4, small/4), maxRestBytes/2, share/4), min(copyLogBytes(s.data, small), share)
-	grow, limit := 2*small, max(small, min(s.data/2, maxRestBytes)) // grow applies to the entries, limit to the files
-	if s.copying {
-		keep, limit = copied, limit+copied
+	keep, transferBytes := min(max(s.data/4, targetBytes/4), maxIdleLogBytes/2, share/4), min(transferLogBytes(s.data, targetBytes), share)
+	grow, limit := 2*targetBytes, max(targetBytes, min(s.data/2, maxIdleLogBytes)) // grow applies to the entries, limit to the files
+	if s.transferring {
+		keep, limit = transferBytes, limit+transferBytes
 	}
-	replay := min(maxReplayBytes, small/2)
+	replay := min(maxReplayBytes, targetBytes/2)
 	if s.idle {
-		grow, replay = small/4, replay/4
+		grow, replay = targetBytes/4, replay/4
 	} else {
-		limit += 4 * small
+		limit += 4 * targetBytes
 		replay = min(max(replay, 2*s.memTable), busyReplayFactor*replay)
 	}
-	grow = max(min(grow, share/4), small/64) // a minimum, also on a full disk
-	held, keepLacked := s.copied, s.lacked > 0 && s.lacked <= copied
-	if keepLacked {
-		held += s.lacked
+	grow = max(min(grow, share/4), targetBytes/64) // a minimum, also on a full disk
+	held, keepFollowerLag := s.pinned, s.followerLag > 0 && s.followerLag <= transferBytes
+	if keepFollowerLag {
+		held += s.followerLag
 	}
 	large := s.disk > min(limit+held, share)
 	if large { // truncation may suffice, and is cheaper than rewriting files
 		grow /= 4
 	}
 	return compactionPlan{
-		compact:    s.logs > max(keep, held)+grow || s.uncovered > replay,
-		keep:       keep,
-		keepLacked: keepLacked,
-		rewrite:    large && s.disk > s.logs+small/4,
-		diskLow:    share < limit,
+		compact:         s.logs > max(keep, held)+grow || s.uncovered > replay,
+		keep:            keep,
+		keepFollowerLag: keepFollowerLag,
+		rewrite:         large && s.disk > s.logs+targetBytes/4,
+		diskLow:         share < limit,
 	}
 }
 
-// copyLogBytes returns how many bytes the logs retain for a replica that receives a snapshot, if the disk has room.
-func copyLogBytes(data, small int64) int64 { return max(data, 4*small) }
+// transferLogBytes returns how many bytes the logs retain for a replica that receives a snapshot, if the disk has room.
+func transferLogBytes(data, targetBytes int64) int64 { return max(data, 4*targetBytes) }
 
 // compactor is the state of compactLogs.
 type compactor struct {
 	*Node
-	seen       uint64    // bytes appended as of the last check
-	idleChecks int       // consecutive checks that found little appended
-	nothing    bool      // the node is idle, and the last measurement of its files found nothing to do
-	largeSince time.Time // when the files became too large; zero if they are not
-	rewritten  uint64    // bytes appended as of the last rewrite of the files
-	rewriteAt  int       // value of idleChecks at which files that are still too large are rewritten again
-	next       time.Time // earliest time of the next compaction
+	seen        uint64    // bytes appended as of the last check
+	idleChecks  int       // consecutive checks that found little appended
+	nothingToDo bool      // the node is idle, and the last measurement of its files found nothing to do
+	largeSince  time.Time // when the files became too large; zero if they are not
+	rewritten   uint64    // bytes appended as of the last rewrite of the files
+	rewriteAt   int       // value of idleChecks at which files that are still too large are rewritten again
+	next        time.Time // earliest time of the next compaction
 
 	rewriting atomic.Bool // set while files are rewritten, and during the pause after that
 	rewrites  sync.WaitGroup
@@ -149,7 +149,7 @@ func (n *Node) compactLogs() {
 	for {
 		select {
 		case <-ticker.C:
-			n.recordAgain()
+			n.retryNotes()
 			c.check()
 		case <-n.ctx.Done():
 			return
@@ -164,30 +164,30 @@ func (c *compactor) check() {
 	appended := c.logs.Appended()
 	c.idleChecks++
 	if appended-c.seen > idleBytes {
-		c.idleChecks, c.nothing = 0, false
+		c.idleChecks, c.nothingToDo = 0, false
 	}
 	c.seen = appended
-	c.paceCopies()
-	if time.Now().Before(c.next) || c.nothing && c.idleChecks%restChecks != 0 {
+	c.paceTransfers()
+	if time.Now().Before(c.next) || c.nothingToDo && c.idleChecks%idleCheckStride != 0 {
 		return
 	}
 	began := time.Now()
-	rest := c.idleChecks >= idleAfterChecks
-	sizes := c.sizes(rest)
+	idle := c.idleChecks >= idleAfterChecks
+	sizes := c.sizes(idle)
 	plan := planCompaction(sizes, c.cfg.LogBytes)
-	c.nothing = rest && !plan.compact && !plan.rewrite && !plan.diskLow
+	c.nothingToDo = idle && !plan.compact && !plan.rewrite && !plan.diskLow
 	if plan.compact {
 		c.compact(c.ctx, c.logs.List(), plan)
-		if rest || plan.diskLow || plan.rewrite { // a busy log reuses its write-ahead files, which makes syncs cheaper
+		if idle || plan.diskLow || plan.rewrite { // a busy log reuses its write-ahead files, which makes syncs cheaper
 			c.logs.ReclaimSpace(c.ctx, false)
 		}
-		left := c.sizes(rest)
+		left := c.sizes(idle)
 		plan = planCompaction(left, c.cfg.LogBytes)
 		if left.logs < sizes.logs { // there is space to reclaim, even if nothing was appended since the last rewrite
 			c.rewritten = 0
 		}
 	}
-	if rest || plan.compact {
+	if idle || plan.compact {
 		c.removeIgnoredSnapshots()
 	}
 	c.rewriteIf(plan.rewrite)
@@ -212,7 +212,7 @@ func (c *compactor) rewriteIf(large bool) {
 	if now.Sub(c.largeSince) < dropTime || c.logs.Appended() == c.rewritten && c.idleChecks < c.rewriteAt || !c.rewriting.CompareAndSwap(false, true) {
 		return
 	}
-	c.rewritten, c.rewriteAt = c.logs.Appended(), max(2*c.idleChecks, restChecks)
+	c.rewritten, c.rewriteAt = c.logs.Appended(), max(2*c.idleChecks, idleCheckStride)
 	c.rewrites.Go(func() {
 		defer c.rewriting.Store(false)
 		c.logs.ReclaimSpace(c.ctx, true)
@@ -221,34 +221,34 @@ func (c *compactor) rewriteIf(large bool) {
 }
 
 // sizes returns the input of planCompaction.
-func (n *Node) sizes(rest bool) logSizes {
-	s, logs := logSizes{disk: n.logs.DiskBytes(), memTable: n.cfg.Store.MemTableBytes(), idle: rest}, n.logs.List()
+func (n *Node) sizes(idle bool) logSizes {
+	s, logs := logSizes{disk: n.logs.DiskBytes(), memTable: n.cfg.Store.MemTableBytes(), idle: idle}, n.logs.List()
 	s.data, s.free = n.cfg.Store.Sizes()
 	groups := int64(len(logs)) - 1 // without the catalog
-	s.copying = (groups <= fewGroups || s.data > smallGroupBytes*groups) && time.Since(time.Unix(0, n.copyingAt.Load())) < copyingTime
+	s.transferring = (groups <= fewGroups || s.data > smallGroupBytes*groups) && time.Since(time.Unix(0, n.transferReportedAt.Load())) < transferRetentionTime
 	for _, log := range logs {
 		s.logs += int64(log.Bytes)
-		if n.isCopied(&log) {
-			s.copied += int64(log.Bytes)
+		if n.isTransferring(&log) {
+			s.pinned += int64(log.Bytes)
 			continue
 		}
 		s.uncovered += int64(log.Uncovered)
 		if index, lacking := n.transport.NeededAfter(log.Shard); lacking {
-			s.lacked += int64(n.logs.BytesAfter(log.Shard, log.Replica, index))
+			s.followerLag += int64(n.logs.BytesAfter(log.Shard, log.Replica, index))
 		}
 	}
 	return s
 }
 
-// isCopied reports whether this node is sending or installing a snapshot of the log's group. dragonboat takes no other snapshot
+// isTransferring reports whether this node is sending or installing a snapshot of the log's group. dragonboat takes no other snapshot
 // of the group meanwhile.
-func (n *Node) isCopied(log *logstore.Info) bool {
+func (n *Node) isTransferring(log *logstore.Info) bool {
 	m, found := n.stateMachines.Load(ReplicaID{Group: GroupOf(log.Shard), Replica: log.Replica})
-	return found && m.(*StateMachine).copies.Load() > 0
+	return found && m.(*StateMachine).transfers.Load() > 0
 }
 
 // compact takes snapshots of the replicas and truncates each log by the same fraction, so that plan.keep bytes remain in total,
-// or more if plan.keepLacked is set and followers need more. The snapshots share one or two flushes of the store.
+// or more if plan.keepFollowerLag is set and followers need more. The snapshots share one or two flushes of the store.
 func (n *Node) compact(ctx context.Context, logs []logstore.Info, plan compactionPlan) {
 	total := uint64(1)
 	for _, log := range logs {
@@ -257,11 +257,11 @@ func (n *Node) compact(ctx context.Context, logs []logstore.Info, plan compactio
 	part := min(float64(plan.keep)/float64(total), 1)
 	var all sync.WaitGroup
 	for _, log := range logs {
-		if n.isCopied(&log) {
+		if n.isTransferring(&log) {
 			continue
 		}
 		needed := uint64(math.MaxUint64)
-		if after, lacking := n.transport.NeededAfter(log.Shard); lacking && plan.keepLacked {
+		if after, lacking := n.transport.NeededAfter(log.Shard); lacking && plan.keepFollowerLag {
 			needed = after
 		}
 		all.Go(func() {

@@ -33,10 +33,10 @@ func TestPlanLogs(t *testing.T) {
 		{"but not ever longer ones", logSizes{logs: 600 * mib, disk: 1100 * mib, data: 100_000 * mib, free: plenty}, compactionPlan{compact: true, keep: 384 * mib, rewrite: true}},
 		{"a small disk has a short one", logSizes{logs: 60 * mib, disk: 100 * mib, free: 60 * mib}, compactionPlan{compact: true, keep: 10 * mib, rewrite: true, diskLow: true}},
 		{"a full one none", logSizes{logs: 5 * mib, disk: 30 * mib, free: -50 * mib}, compactionPlan{compact: true, rewrite: true, diskLow: true}},
-		{"it waits for a copy", logSizes{logs: 300 * mib, disk: 400 * mib, data: 400 * mib, free: plenty, copying: true}, compactionPlan{keep: 400 * mib}},
-		{"and for a follower", logSizes{logs: 300 * mib, disk: 400 * mib, data: 400 * mib, free: plenty, lacked: 200 * mib}, compactionPlan{keep: 100 * mib, keepLacked: true}},
-		{"but not if another copy is cheaper", logSizes{logs: 600 * mib, disk: 700 * mib, data: 400 * mib, free: plenty, lacked: 500 * mib}, compactionPlan{compact: true, keep: 100 * mib, rewrite: true}},
-		{"what cannot be truncated is left alone", logSizes{logs: 300 * mib, copied: 300 * mib, disk: 400 * mib, data: 400 * mib, free: plenty}, compactionPlan{keep: 100 * mib}},
+		{"it waits for a copy", logSizes{logs: 300 * mib, disk: 400 * mib, data: 400 * mib, free: plenty, transferring: true}, compactionPlan{keep: 400 * mib}},
+		{"and for a follower", logSizes{logs: 300 * mib, disk: 400 * mib, data: 400 * mib, free: plenty, followerLag: 200 * mib}, compactionPlan{keep: 100 * mib, keepFollowerLag: true}},
+		{"but not if another copy is cheaper", logSizes{logs: 600 * mib, disk: 700 * mib, data: 400 * mib, free: plenty, followerLag: 500 * mib}, compactionPlan{compact: true, keep: 100 * mib, rewrite: true}},
+		{"what cannot be truncated is left alone", logSizes{logs: 300 * mib, pinned: 300 * mib, disk: 400 * mib, data: 400 * mib, free: plenty}, compactionPlan{keep: 100 * mib}},
 	} {
 		if got := planCompaction(c.is, DefaultLogBytes); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)

@@ -33,10 +33,10 @@ func (n *Node) handlePanic(p *enginePanic) {
 	if !n.fence.Down() || worker.commits {
 		replica = n.internals.replicaOf(worker, p.Message) // before tripping the fence, after which other workers may hold their locks for long
 	}
-	sound := !n.fence.Down() // otherwise the earlier failure has caused the panic
+	wasHealthy := !n.fence.Down() // otherwise the earlier failure has caused the panic
 	n.fence.Trip(p)
 	n.cfg.Logger.Error("the raft engine panicked; the node is fenced", "error", p, "stack", string(debug.Stack()))
-	if sound && replica != nil {
+	if wasHealthy && replica != nil {
 		n.writeNote(damagedNote, replica.ReplicaID, p.Error())
 	}
 	if worker.commits && replica != nil {

@@ -63,7 +63,7 @@ func (n *Node) replaceLeaders(ctx context.Context, leaders map[uint64]uint64, el
 	for turnTime := time.Duration(0); len(all) > 0; {
 		turnTime = max(turnTime, n.turnTime())
 		turn := int(time.Since(began) / turnTime)
-		all = slices.DeleteFunc(all, func(c *candidacy) bool { return n.stand(c, turn, elect) })
+		all = slices.DeleteFunc(all, func(c *candidacy) bool { return n.campaignInTurn(c, turn, elect) })
 		select {
 		case <-ctx.Done():
 			return
@@ -81,9 +81,9 @@ func (n *Node) turnTime() time.Duration {
 	return turnTicks*n.cfg.Tick + turnSaves*save
 }
 
-// stand makes a voter start an election if it is the voter's turn, and reports whether its candidacy is over. Raft ignores the
+// campaignInTurn makes a voter start an election if it is the voter's turn, and reports whether its candidacy is over. Raft ignores the
 // request while the voter has committed entries to apply, so it is repeated until the voter no longer follows the old leader.
-func (n *Node) stand(c *candidacy, turn int, elect func(group, replica uint64)) (over bool) {
+func (n *Node) campaignInTurn(c *candidacy, turn int, elect func(group, replica uint64)) (over bool) {
 	leader, _, known, err := n.raft.GetLeaderID(c.group)
 	if err != nil || known && leader != c.leader || turn > c.turn {
 		return true

@@ -15,8 +15,8 @@ import (
 // never freed like this, because backups have hard links to them and readers have them open.
 const (
 	freeStepBytes = 2 << 20
-	// The pause after a step is freeRest times as long as the step took, counting at most maxFreeStepTime of the step.
-	freeRest        = 3
+	// The pause after a step is freePauseFactor times as long as the step took, counting at most maxFreeStepTime of the step.
+	freePauseFactor = 3
 	maxFreeStepTime = 10 * time.Millisecond
 )
 
@@ -75,7 +75,7 @@ func (f *hostFS) syncDir(dir string) bool {
 // freeInSteps truncates a file step by step, and closes it. After an error, or once closing is closed, the rest is freed at once.
 func freeInSteps(file heldFile, size int64, closing <-chan struct{}) {
 	defer file.Close()
-	pacer := diskio.NewPacer(freeRest)
+	pacer := diskio.NewPacer(freePauseFactor)
 	for size > 0 {
 		select {
 		case <-closing:

@@ -62,9 +62,9 @@ type hostFS struct {
 	closing <-chan struct{}
 	freeing sync.WaitGroup
 
-	mu      sync.Mutex        // protects what follows
-	renamed map[string]string // new name -> old name, for the renames that were discarded
-	noRoom  map[string]bool   // the temporary directories of the snapshots that were abandoned for lack of space
+	mu        sync.Mutex        // protects what follows
+	renamed   map[string]string // new name -> old name, for the renames that were discarded
+	abandoned map[string]bool   // the temporary directories of the snapshots that were abandoned for lack of space
 }
 
 var _ lni.FS = (*hostFS)(nil)
@@ -87,7 +87,7 @@ func newHostFS(inner vfs.FS, root string, fence *diskio.Fence) *hostFS {
 		Fence: fence, WaitForSpace: true, SpaceInterval: spaceInterval, WriteTimeout: exhaustedTimeout, ReadTimeout: exhaustedTimeout,
 	})
 	guard.Retry(true)
-	return &hostFS{inner: inner, root: slashed(inner, root), guard: guard, hold: holdOnDisk, renamed: map[string]string{}, noRoom: map[string]bool{}}
+	return &hostFS{inner: inner, root: slashed(inner, root), guard: guard, hold: holdOnDisk, renamed: map[string]string{}, abandoned: map[string]bool{}}
 }
 
 // failed reports whether the disk, or anything else of the node, has failed.
@@ -130,9 +130,9 @@ func (f *hostFS) isFlag(path string) bool {
 	return path == f.below(statusFile) || path == f.below(idFile)
 }
 
-// expected returns a PathError if err is one of the two errors that dragonboat handles, fs.ErrNotExist and fs.ErrExist. For any
+// existenceError returns a PathError if err is one of the two errors that dragonboat handles, fs.ErrNotExist and fs.ErrExist. For any
 // other error it returns nil.
-func expected(op, path string, err error) error {
+func existenceError(op, path string, err error) error {
 	for _, want := range []error{fs.ErrNotExist, fs.ErrExist} {
 		if errors.Is(err, want) {
 			return &fs.PathError{Op: op, Path: path, Err: want}
@@ -150,13 +150,13 @@ func (f *hostFS) change(op, path string, fn func() error) (done bool, err error)
 // guarded implements change. run is the method of the guard that runs fn: Write, Sync, or Once if fn must not be retried.
 func (f *hostFS) guarded(run func(op, name string, fn func() error) bool, op, path string, fn func() error) (done bool, want error) {
 	snapshot := unfinishedSnapshot(path)
-	if f.gaveUp(snapshot) {
+	if f.isAbandoned(snapshot) {
 		return false, nil
 	}
 	noRoom := false
 	done = run(op, path, func() error {
 		err := fn()
-		if want = expected(op, path, err); want != nil {
+		if want = existenceError(op, path, err); want != nil {
 			return nil
 		}
 		if noRoom = snapshot != "" && diskio.IsNoSpace(err); noRoom {
@@ -165,7 +165,7 @@ func (f *hostFS) guarded(run func(op, name string, fn func() error) bool, op, pa
 		return err
 	})
 	if noRoom {
-		f.giveUp(snapshot)
+		f.abandon(snapshot)
 	}
 	return done && want == nil && !noRoom, want
 }
@@ -175,7 +175,7 @@ func (f *hostFS) readError(op, path string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if want := expected(op, path, err); want != nil {
+	if want := existenceError(op, path, err); want != nil {
 		return want
 	}
 	f.guard.Once(op, path, func() error { return err })
@@ -300,9 +300,9 @@ func (f *hostFS) RemoveAll(name string) error {
 	return err
 }
 
-// isEmptied reports whether a received snapshot file has already been shrunk to an empty one. dragonboat shrinks it again at
+// isShrunk reports whether a received snapshot file has already been shrunk to an empty one. dragonboat shrinks it again at
 // each start, even on a full disk.
-func (f *hostFS) isEmptied(path string) bool {
+func (f *hostFS) isShrunk(path string) bool {
 	info, err := f.inner.Stat(path)
 	return err == nil && info.Size() <= emptySnapshotBytes
 }
@@ -319,7 +319,7 @@ func (f *hostFS) Rename(oldname, newname string) (err error) {
 		}
 		return done
 	}
-	if !strings.HasSuffix(from, ".shrunk") || f.isEmptied(to) {
+	if !strings.HasSuffix(from, ".shrunk") || f.isShrunk(to) {
 		rename()
 		return err
 	}

@@ -164,8 +164,8 @@ func fullDisk(t *testing.T, after int64) bool {
 		}
 	}
 	nh.Close()
-	if len(fs.noRoom) > 0 {
-		t.Errorf("full at change %d: not forgotten: %v", after, fs.noRoom)
+	if len(fs.abandoned) > 0 {
+		t.Errorf("full at change %d: not forgotten: %v", after, fs.abandoned)
 	}
 	openHost(t, newHostFS(mem, testRoot, soundFence(t)), testRoot, logElsewhere{}).Close()
 	return disk.failed.Load() > 0

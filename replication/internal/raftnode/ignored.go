@@ -34,10 +34,10 @@ func (n *Node) removeUnfinishedSnapshots() {
 	}
 }
 
-// emptyCutCopies deletes the files of a replica's interrupted incoming snapshot transfers, because the next transfer needs the
+// clearInterruptedTransfers deletes the files of a replica's interrupted incoming snapshot transfers, because the next transfer needs the
 // space. It leaves their directories, which dragonboat removes 15 minutes later: dragonboat would panic if a directory vanished
 // while it lists them.
-func (n *Node) emptyCutCopies(group, replica uint64) {
+func (n *Node) clearInterruptedTransfers(group, replica uint64) {
 	for _, dir := range n.snapshotsOf(n.partitions(), group, replica) {
 		if !strings.HasSuffix(dir, receivingSuffix) {
 			continue

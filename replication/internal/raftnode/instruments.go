@@ -190,9 +190,9 @@ func (n *Node) Counters() Counters {
 // DiskBytes returns the size of the files of raft: the log, and snapshots in transfer.
 func (n *Node) DiskBytes() int64 { return diskio.BytesBelow(n.cfg.FS, n.cfg.Dir) }
 
-// copyingTime is how long the logs keep retaining entries after the last report of a snapshot transfer (PrioritizeSnapshots).
+// transferRetentionTime is how long the logs keep retaining entries after the last report of a snapshot transfer (PrioritizeSnapshots).
 // It bridges the time that a new leader of the catalog needs to find out which transfers are running.
-const copyingTime = 2 * time.Minute
+const transferRetentionTime = 2 * time.Minute
 
 // PrioritizeSnapshots tells the node about the state of the cluster. underReplicated means that shards lack replicas, so fast
 // snapshot transfers matter more than the latency of callers. copying means that snapshot transfers are running, so the logs must
@@ -200,17 +200,17 @@ const copyingTime = 2 * time.Minute
 func (n *Node) PrioritizeSnapshots(underReplicated, copying bool) {
 	n.underReplicated.Store(underReplicated)
 	if copying {
-		n.copyingAt.Store(time.Now().UnixNano())
+		n.transferReportedAt.Store(time.Now().UnixNano())
 	}
-	n.paceCopies()
+	n.paceTransfers()
 }
 
-// paceCopies sets how much the sending and installing of snapshots is throttled. Throttling stops while writes outpace a
+// paceTransfers sets how much the sending and installing of snapshots is throttled. Throttling stops while writes outpace a
 // transfer, because the log of its group grows until the transfer is done.
-func (n *Node) paceCopies() {
+func (n *Node) paceTransfers() {
 	outrun := uint64(0)
 	for _, log := range n.logs.List() {
-		if n.isCopied(&log) {
+		if n.isTransferring(&log) {
 			outrun += log.Bytes
 		}
 	}
@@ -218,9 +218,9 @@ func (n *Node) paceCopies() {
 	case outrun > uint64(n.cfg.LogBytes):
 		n.pacer.Set(0)
 	case n.underReplicated.Load():
-		n.pacer.Set(snapshotRestUrgent)
+		n.pacer.Set(urgentSnapshotPauseFactor)
 	default:
-		n.pacer.Set(snapshotRest)
+		n.pacer.Set(snapshotPauseFactor)
 	}
 }
 
@@ -231,7 +231,7 @@ func (n *Node) FailingTransfers() (receivers []ReplicaID) {
 	for _, t := range n.transport.Transfers() {
 		group := GroupOf(t.Group)
 		grown := n.logs.BytesAfter(t.Group, n.shardInfo(group).ReplicaID, t.Index)
-		outrun := int64(grown) > copyLogBytes(data, n.cfg.LogBytes)
+		outrun := int64(grown) > transferLogBytes(data, n.cfg.LogBytes)
 		if t.Struggles || outrun {
 			receivers = append(receivers, ReplicaID{Group: group, Replica: t.Replica})
 		}

@@ -21,9 +21,9 @@ func (n *Node) addLeaseGate(r ReplicaID) {
 	n.cfg.Leases.Add(group, r.Replica, lease.StoredLog{Term: term, LastIndex: last})
 }
 
-// oldPromisesEnd returns the time by which all read leases that an earlier process on this directory granted have expired. That
+// oldLeasesExpiry returns the time by which all read leases that an earlier process on this directory granted have expired. That
 // process may have had read leases enabled even if this one does not.
-func (n *Node) oldPromisesEnd() time.Time {
+func (n *Node) oldLeasesExpiry() time.Time {
 	if len(n.filesIn(n.cfg.NotesDir)) == 0 && len(n.partitions()) == 0 {
 		return time.Time{} // no replica has run here
 	}

@@ -37,10 +37,10 @@ func (n *Node) ChangeMembership(ctx context.Context, q *transport.Request, join 
 func (n *Node) changeFrom(ctx context.Context, q *transport.Request, now *dragonboat.Membership, join func(context.Context) error) error {
 	_, votes := now.Nodes[q.Member]
 	_, learns := now.NonVotings[q.Member]
-	made := map[transport.RequestKind]bool{transport.AddLearner: votes || learns, transport.Promote: votes, transport.RemoveMember: !votes && !learns}
+	inEffect := map[transport.RequestKind]bool{transport.AddLearner: votes || learns, transport.Promote: votes, transport.RemoveMember: !votes && !learns}
 	id := RaftID(q.Group)
 	switch {
-	case made[q.Kind]:
+	case inEffect[q.Kind]:
 		return nil
 	case now.ConfigChangeID != q.ConfigChange:
 		return fmt.Errorf("%w: the members of group %d have changed", base.ErrConflict, q.Group)

@@ -90,16 +90,16 @@ type Node struct {
 	timers    electionTimers
 	nodeNames nodeNames
 	pacer     *diskio.Pacer // throttles snapshot transfers
-	// underReplicated and copyingAt are set by PrioritizeSnapshots. copyingAt is when a snapshot transfer was last reported, in Unix
-	// nanoseconds.
-	underReplicated atomic.Bool
-	copyingAt       atomic.Int64
-	marking         atomic.Bool // a write of MarkLog is under way
-	forked          atomic.Bool // onFork was called
-	unrecorded      unrecorded
-	stateMachines   sync.Map // ReplicaID -> *StateMachine, of each replica that was started
-	memberships     sync.Map // ReplicaID -> *dragonboat.Membership, see appliedMembers
-	stop            chan struct{}
+	// underReplicated and transferReportedAt are set by PrioritizeSnapshots. The latter is when a running snapshot transfer was last
+	// reported, in Unix nanoseconds.
+	underReplicated    atomic.Bool
+	transferReportedAt atomic.Int64
+	marking            atomic.Bool // a write of MarkLog is under way
+	forked             atomic.Bool // onFork was called
+	unrecorded         unrecorded
+	stateMachines      sync.Map // ReplicaID -> *StateMachine, of each replica that was started
+	memberships        sync.Map // ReplicaID -> *dragonboat.Membership, see appliedMembers
+	stop               chan struct{}
 	// ctx is canceled when Close begins. compaction tracks the goroutine of compactLogs.
 	ctx        context.Context
 	cancel     context.CancelFunc
@@ -114,7 +114,7 @@ func Open(cfg Config) (*Node, error) {
 	if err := CheckNotForked(cfg.FS, cfg.NotesDir); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, fence: diskio.NewFence(), stop: make(chan struct{}), opened: make(chan struct{}), pacer: diskio.NewPacer(snapshotRest)}
+	n := &Node{cfg: cfg, fence: diskio.NewFence(), stop: make(chan struct{}), opened: make(chan struct{}), pacer: diskio.NewPacer(snapshotPauseFactor)}
 	n.timers.node = n
 	n.timers.timeouts.configured = time.Duration(cfg.ElectionTicks) * cfg.Tick
 	n.logRoute = attachLogger(cfg.Logger, n.handlePanic)
@@ -233,8 +233,8 @@ func (n *Node) releaseOnFailure() (done func()) {
 
 // open starts the log store, the transport and dragonboat.
 func (n *Node) open() (err error) {
-	receiveFrom := n.oldPromisesEnd()
-	if err := n.syncFoundDirs(); err != nil {
+	receiveFrom := n.oldLeasesExpiry()
+	if err := n.syncExistingDirs(); err != nil {
 		return err
 	}
 	n.logs, err = logstore.Open(logstore.Config{
@@ -254,7 +254,7 @@ func (n *Node) open() (err error) {
 		Network: n.cfg.Network, Logger: n.cfg.Logger, Fenced: n.fence.Down,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, DurableIndex: n.logs.DurableIndex, LastIndex: n.logs.LastIndex, OnDamaged: n.onDamaged,
 		CheckSpace: n.cfg.Store.Writable, HasSpaceFor: n.cfg.Store.HasSpaceFor, Pacer: n.pacer,
-		Keeps: n.keeps, WithholdsAck: n.withholdsAck, OnHeartbeat: n.keepLeader, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
+		Keeps: n.acceptsEntries, WithholdsAck: n.withholdsAck, OnHeartbeat: n.keepLeader, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.clearInterruptedTransfers,
 		Contradicts: n.logs.Contradicts, OnFork: n.onFork, Leases: n.cfg.Leases, ReceiveFrom: receiveFrom, OnTransfer: n.Instruments.noteTransfer,
 		OnStallNotice: n.timers.observeStall,
 	})
@@ -320,10 +320,10 @@ func (n *Node) durable(group, replica uint64) error {
 	return n.cfg.Store.Sync()
 }
 
-// keeps reports whether a replica may accept more entries, which raft holds in memory until they are applied. Only committed
+// acceptsEntries reports whether a replica may accept more entries, which raft holds in memory until they are applied. Only committed
 // entries count toward the limit: after a crash, a replica may not know that its entries are committed, and it learns that only
 // from the next entry.
-func (n *Node) keeps(group, replica uint64) bool {
+func (n *Node) acceptsEntries(group, replica uint64) bool {
 	m, found := n.stateMachines.Load(ReplicaID{Group: GroupOf(group), Replica: replica})
 	return !found || n.logs.CommittedBytesAfter(group, replica, m.(*StateMachine).Group.Index()) <= cmp.Or(n.cfg.MaxUnappliedBytes, maxUnappliedBytes)
 }
@@ -336,9 +336,9 @@ func (n *Node) removeFlags() {
 	}
 }
 
-// syncFoundDirs syncs the directories of notes and snapshots that exist at startup. An earlier process may have exited before it
+// syncExistingDirs syncs the directories of notes and snapshots that exist at startup. An earlier process may have exited before it
 // synced them, and dragonboat syncs only the directories that it creates.
-func (n *Node) syncFoundDirs() error {
+func (n *Node) syncExistingDirs() error {
 	notes, host := n.cfg.NotesDir, n.cfg.FS.PathJoin(n.filesDir(), hostDir)
 	return diskio.SyncFound(n.cfg.FS, slices.Concat([]string{notes, n.filesDir(), host}, n.filesIn(notes, host), n.partitions())...)
 }
@@ -348,12 +348,12 @@ func (n *Node) filesDir() string { return filesDirIn(n.cfg.FS, n.cfg.Dir) }
 
 func filesDirIn(fsys storage.FS, dir string) string { return fsys.PathJoin(dir, "host") }
 
-// snapshotRest is how long a node pauses while it sends or receives snapshots, as a multiple of the time spent on them, so that
-// callers notice little when a node joins. snapshotRestUrgent applies while shards lack replicas, when finishing early matters
-// more. There is no pause while writes outpace a transfer; see paceCopies.
+// snapshotPauseFactor is how long a node pauses while it sends or receives snapshots, as a multiple of the time spent on them, so that
+// callers notice little when a node joins. urgentSnapshotPauseFactor applies while shards lack replicas, when finishing early
+// matters more. There is no pause while writes outpace a transfer; see paceTransfers.
 const (
-	snapshotRest       = 1
-	snapshotRestUrgent = 0
+	snapshotPauseFactor       = 1
+	urgentSnapshotPauseFactor = 0
 )
 
 // maxQueueBytes bounds the messages that wait to be sent to one peer, or to be processed by one

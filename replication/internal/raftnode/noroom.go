@@ -27,30 +27,30 @@ func unfinishedSnapshot(path string) string {
 	return ""
 }
 
-func (f *hostFS) gaveUp(snapshot string) bool {
+func (f *hostFS) isAbandoned(snapshot string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.noRoom[snapshot]
+	return f.abandoned[snapshot]
 }
 
-func (f *hostFS) giveUp(snapshot string) {
+func (f *hostFS) abandon(snapshot string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.noRoom[snapshot] = true
+	f.abandoned[snapshot] = true
 }
 
 // forget stops discarding the writes to a directory that was removed, and to the directories below it.
 func (f *hostFS) forget(path string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	maps.DeleteFunc(f.noRoom, func(snapshot string, _ bool) bool { return strings.HasPrefix(snapshot+separator, path+separator) })
+	maps.DeleteFunc(f.abandoned, func(snapshot string, _ bool) bool { return strings.HasPrefix(snapshot+separator, path+separator) })
 }
 
 // isSuperseded reports whether path is the final directory of an abandoned snapshot.
 func (f *hostFS) isSuperseded(path string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for snapshot := range f.noRoom {
+	for snapshot := range f.abandoned {
 		if strings.HasPrefix(snapshot, path+"-") {
 			return true
 		}
@@ -62,7 +62,7 @@ func (f *hostFS) isSuperseded(path string) bool {
 func (f *hostFS) remove(path string, fn func(path string) error) (want error) {
 	f.guard.Write("remove", path, func() error {
 		err := fn(path)
-		if want = expected("remove", path, err); want != nil {
+		if want = existenceError("remove", path, err); want != nil {
 			return nil
 		}
 		return err

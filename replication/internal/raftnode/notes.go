@@ -114,7 +114,7 @@ type unrecorded struct {
 	tried time.Time
 }
 
-// record writes a note. If that fails, it queues the note for recordAgain.
+// record writes a note. If that fails, it queues the note for retryNotes.
 func (n *Node) record(one note) {
 	if n.writeNote(one.kind, one.replica, one.text) {
 		return
@@ -124,8 +124,8 @@ func (n *Node) record(one note) {
 	n.unrecorded.notes = append(n.unrecorded.notes, one)
 }
 
-// recordAgain retries the notes that record could not write, at most once per recordPause.
-func (n *Node) recordAgain() {
+// retryNotes retries the notes that record could not write, at most once per recordPause.
+func (n *Node) retryNotes() {
 	u := &n.unrecorded
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -135,7 +135,7 @@ func (n *Node) startReplica(spec ReplicaSpec, m *kvfsm.GroupMachine, known bool)
 		machine := NewStateMachine(StateMachineConfig{
 			Store: n.cfg.Store, Group: m, Fence: n.fence, ApplyLock: n.cfg.ApplyLock, Pacer: n.pacer, Markers: n.cfg.Markers, Pins: n.cfg.Pins, Avoided: n.cfg.Avoided,
 			OnApply: n.noteApplied, Applying: n.Instruments.applierOf(spec.Group), OnRegroup: n.cfg.OnRegroup,
-			BeforeApply: n.membersRenewer(id),
+			BeforeApply: n.membersRefresher(id),
 			OnNoData:    func(err error) { n.onNoData(spec, err) },
 			OnUnreadable: func(err error) {
 				n.cfg.Logger.Error("corrupt data prevents this leader from sending a snapshot; replace this node once another node is leader", "group", spec.Group, "error", err)

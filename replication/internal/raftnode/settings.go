@@ -43,8 +43,8 @@ var raftEntrySlice uint64
 //go:linkname raftFreeEntrySlice github.com/lni/dragonboat/v4/internal/raft.minEntrySliceSize
 var raftFreeEntrySlice uint64
 
-// entrySliceWas is dragonboat's default slice size. It is 0 if the linked version of dragonboat lacks the variable, which a test reports.
-var entrySliceWas = setEntrySlice()
+// defaultEntrySlice is dragonboat's default slice size. It is 0 if the linked version of dragonboat lacks the variable, which a test reports.
+var defaultEntrySlice = setEntrySlice()
 
 func setEntrySlice() (was uint64) {
 	was, raftEntrySlice, raftFreeEntrySlice = raftEntrySlice, entrySlice, freeEntrySlice

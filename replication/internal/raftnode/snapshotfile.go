@@ -102,7 +102,7 @@ func newSnapshotReader(file io.Reader, path string, size int64) (*snapshotReader
 		return nil, r.damaged()
 	}
 	r.buf = make([]byte, min(size, snapshotBlockBytes+snapshotChecksumBytes))
-	return r, r.load(snapshotHeaderBytes, isSoundHeader)
+	return r, r.load(snapshotHeaderBytes, isValidHeader)
 }
 
 // Read implements io.Reader.
@@ -111,7 +111,7 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 		if r.left == 0 {
 			return 0, io.EOF
 		}
-		if err := r.load(min(r.left, int64(len(r.buf))), isSoundBlock); err != nil {
+		if err := r.load(min(r.left, int64(len(r.buf))), isValidBlock); err != nil {
 			return 0, err
 		}
 		r.left -= int64(len(r.checked))
@@ -122,10 +122,10 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 }
 
 // load reads and checks the next part of the file.
-func (r *snapshotReader) load(size int64, isSound func([]byte) bool) error {
+func (r *snapshotReader) load(size int64, isValid func([]byte) bool) error {
 	part := r.buf[:size]
 	switch _, err := io.ReadFull(r.file, part); {
-	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && !isSound(part):
+	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && !isValid(part):
 		return r.damaged()
 	case err != nil:
 		return err
@@ -138,14 +138,14 @@ func (r *snapshotReader) damaged() error {
 	return fmt.Errorf("%w: the snapshot %s is corrupt; remove this replica and add the node again", base.ErrCorrupt, r.path)
 }
 
-// isSoundBlock checks a block: data and their checksum.
-func isSoundBlock(block []byte) bool {
+// isValidBlock checks a block: data and their checksum.
+func isValidBlock(block []byte) bool {
 	end := len(block) - snapshotChecksumBytes
 	return end > 0 && crc32.ChecksumIEEE(block[:end]) == binary.BigEndian.Uint32(block[end:])
 }
 
-// isSoundHeader checks a header: a length, a message, and its checksum, which is 0 in a file that was shrunk.
-func isSoundHeader(header []byte) (sound bool) {
+// isValidHeader checks a header: a length, a message, and its checksum, which is 0 in a file that was shrunk.
+func isValidHeader(header []byte) (valid bool) {
 	length, rest := binary.LittleEndian.Uint64(header), header[8:]
 	if length > uint64(len(rest)-snapshotChecksumBytes) {
 		return false
@@ -153,7 +153,7 @@ func isSoundHeader(header []byte) (sound bool) {
 	if sum := binary.BigEndian.Uint32(rest[length:]); sum != 0 && sum != crc32.ChecksumIEEE(rest[:length]) {
 		return false
 	}
-	defer func() { sound = recover() == nil && sound }() // the decoder trusts its input
+	defer func() { valid = recover() == nil && valid }() // the decoder trusts its input
 	var h raftpb.SnapshotHeader
 	return h.Unmarshal(rest[:length]) == nil &&
 		h.Version == snapshotVersion && h.ChecksumType == raftpb.CRC32IEEE && h.CompressionType == raftpb.NoCompression

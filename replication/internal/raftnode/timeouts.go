@@ -175,8 +175,10 @@ func (t *timeouts) of(now time.Time, r ReplicaID) time.Duration {
 	return timeout
 }
 
-// isCalm reports whether the configured timeout suffices for all replicas: saves are fast, and no election is under way.
-func (t *timeouts) isCalm(now time.Time) bool { return t.slowSave(now) == 0 && len(t.campaigns) == 0 }
+// configuredSuffices reports whether the configured timeout suffices for all replicas: saves are fast, and no election is under way.
+func (t *timeouts) configuredSuffices(now time.Time) bool {
+	return t.slowSave(now) == 0 && len(t.campaigns) == 0
+}
 
 func later(a, b time.Time) time.Time {
 	if b.After(a) {

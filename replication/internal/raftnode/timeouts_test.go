@@ -37,8 +37,8 @@ func TestTimeoutFollowsSaves(t *testing.T) {
 			all.observeSave(now, s.took, s.synced)
 		}
 		now = now.Add(test.idle)
-		if got := all.of(now, ReplicaID{}); got != test.want || all.isCalm(now) != (test.want == 0) {
-			t.Errorf("%s: timeout %v, calm %t; want %v", test.name, got, all.isCalm(now), test.want)
+		if got := all.of(now, ReplicaID{}); got != test.want || all.configuredSuffices(now) != (test.want == 0) {
+			t.Errorf("%s: timeout %v, calm %t; want %v", test.name, got, all.configuredSuffices(now), test.want)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func TestFailedElectionsBackOff(t *testing.T) {
 	campaignAfter(6*time.Second, hungSave)
 	campaignAfter(time.Minute, 0)
 	all.observeLeader(candidate)
-	if !all.isCalm(now) {
+	if !all.configuredSuffices(now) {
 		t.Error("the campaign outlasts the election of a leader")
 	}
 	campaignAfter(time.Second, 0)
@@ -112,7 +112,7 @@ func TestProbeCountsFromTheLastHeartbeat(t *testing.T) {
 	if got := all.of(heard.Add(5*time.Second), ReplicaID{}); got != 5*time.Second {
 		t.Errorf("timeout %v, want five syncs", got)
 	}
-	if !all.isCalm(heard.Add(5*time.Second + 1)) {
+	if !all.configuredSuffices(heard.Add(5*time.Second + 1)) {
 		t.Error("the probe has extended the wait beyond five syncs")
 	}
 }

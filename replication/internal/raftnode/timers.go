@@ -87,7 +87,7 @@ func (e *electionTimers) forget(r ReplicaID) {
 // setTimeouts gives each replica the timeout that it needs after a save. REQUIRES: e.mu is held.
 func (e *electionTimers) setTimeouts(save logstore.Save) {
 	n, now, configured := e.node, save.Ended, e.timeouts.configured
-	if !e.stretched && e.timeouts.isCalm(now) {
+	if !e.stretched && e.timeouts.configuredSuffices(now) {
 		return
 	}
 	e.timeouts.forgetCampaigns(now)
