@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// checkTimeoutPart divides AttemptTimeout to give the time that other nodes have to answer a check. That is longer than a busy
+	// checkTimeoutDivisor divides AttemptTimeout to give the time that other nodes have to answer a check. That is longer than a busy
 	// node needs, and short compared with an election.
-	checkTimeoutPart = 4
+	checkTimeoutDivisor = 4
 	// maxRequestsPerNode is how many requests to one node may run at a time.
 	maxRequestsPerNode = 8
 )
@@ -25,11 +25,11 @@ const (
 type check struct {
 	node      *Node
 	queries   map[target][]query
-	rest      map[target][]query
+	fallback  map[target][]query
 	reachable map[string]bool // cached results of isReachable
 	done      chan struct{}   // closed when every group has its result
 
-	mu   sync.Mutex // protects open and the counters of each shardCheck
+	mu   sync.Mutex // protects open and the counters of each groupCheck
 	open int        // number of groups without a result
 }
 
@@ -42,12 +42,12 @@ type target struct {
 
 type query struct {
 	message transport.ReadIndexQuery
-	shard   *shardCheck
+	group   *groupCheck
 	agreed  bool // protected by check.mu
 }
 
-// shardCheck is the part of a check that concerns one group.
-type shardCheck struct {
+// groupCheck is the part of a check that concerns one group.
+type groupCheck struct {
 	needed      int // how many more nodes have to agree
 	outstanding int // queries without an answer
 	finished    bool
@@ -126,7 +126,7 @@ func (c *check) addLeader(g *Group, r *GroupReplica, term uint64, request *lease
 	if len(voters) < leaseVoters {
 		request.cancel()
 	}
-	s := &shardCheck{needed: majority(voters) - 1, index: host.SentCommit(g.ID), request: request, done: done}
+	s := &groupCheck{needed: majority(voters) - 1, index: host.SentCommit(g.ID), request: request, done: done}
 	if s.needed == 0 {
 		done(true, s.index)
 		return true
@@ -145,15 +145,15 @@ func (c *check) addLeader(g *Group, r *GroupReplica, term uint64, request *lease
 	c.open++
 	for i, v := range others {
 		message := transport.ReadIndexQuery{Group: g.ID, Replica: v.Replica, Term: term, Lease: request.pending()}
-		to, q := target{node: v.Node}, query{message: message, shard: s}
+		to, q := target{node: v.Node}, query{message: message, group: s}
 		if i < s.needed {
 			c.add(to, q)
 			continue
 		}
-		if c.rest == nil {
-			c.rest = map[target][]query{}
+		if c.fallback == nil {
+			c.fallback = map[target][]query{}
 		}
-		c.rest[to] = append(c.rest[to], q)
+		c.fallback[to] = append(c.fallback[to], q)
 	}
 	return true
 }
@@ -171,7 +171,7 @@ func (c *check) addFollower(g *Group, r *GroupReplica, leader, term uint64, requ
 	}
 	c.open++
 	message := transport.ReadIndexQuery{Group: g.ID, Replica: r.ID, Term: voted, Follower: true, Lease: request.pending()}
-	c.add(to, query{message: message, shard: &shardCheck{needed: 1, outstanding: 1, request: request, done: done}})
+	c.add(to, query{message: message, group: &groupCheck{needed: 1, outstanding: 1, request: request, done: done}})
 	return true
 }
 
@@ -188,11 +188,11 @@ func (c *check) run(ctx context.Context, timeout time.Duration) {
 		return
 	case <-time.After(c.node.Tick / 4):
 	}
-	if len(c.rest) == 0 {
+	if len(c.fallback) == 0 {
 		return
 	}
 	c.markLate()
-	c.ask(ctx, timeout, c.rest)
+	c.ask(ctx, timeout, c.fallback)
 }
 
 // markLate records which of the nodes that were asked first have not agreed yet.
@@ -246,7 +246,7 @@ func (c *check) handleReplies(queries []query, replies []transport.ReadIndexRepl
 		if i < len(replies) {
 			reply = replies[i]
 		}
-		if s := q.shard; c.countReply(&queries[i], reply) {
+		if s := q.group; c.countReply(&queries[i], reply) {
 			s.done(s.needed == 0, max(s.index, reply.Index))
 		}
 	}
@@ -257,7 +257,7 @@ func (c *check) countReply(q *query, reply transport.ReadIndexReply) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	q.agreed = reply.OK
-	s := q.shard
+	s := q.group
 	if s.finished {
 		return false
 	}
@@ -313,7 +313,7 @@ func (n *Node) HandleQueries(ctx context.Context, request []byte) ([]byte, error
 			}
 		})
 	}
-	check.run(ctx, n.AttemptTimeout/checkTimeoutPart/2)
+	check.run(ctx, n.AttemptTimeout/checkTimeoutDivisor/2)
 	waiting.Wait()
 	return transport.AppendReadIndexReplies(nil, replies), nil
 }
@@ -322,7 +322,7 @@ func (n *Node) HandleQueries(ctx context.Context, request []byte) ([]byte, error
 // waits for no disk, and returns false if anything is in doubt. A leader whose disk hangs is not confirmed.
 func (g *Group) ConfirmLeader(ctx context.Context) bool {
 	n, r := g.node, g.Replica.Load()
-	if r == nil || !g.leadsAndWorks() {
+	if r == nil || !g.isHealthyLeader() {
 		return false
 	}
 	type result struct {
@@ -334,7 +334,7 @@ func (g *Group) ConfirmLeader(ctx context.Context) bool {
 		g.learnTerm(r) // for later calls
 		return false
 	}
-	c.run(n.background, n.AttemptTimeout/checkTimeoutPart)
+	c.run(n.background, n.AttemptTimeout/checkTimeoutDivisor)
 	select {
 	case checked := <-done:
 		return checked.ok && g.waitApplied(r, checked.index, n.Tick/2)

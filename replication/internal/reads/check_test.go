@@ -10,10 +10,10 @@ import (
 func TestOnlyLateVotersAreAskedLast(t *testing.T) {
 	n := new(Node)
 	c := n.newCheck()
-	s := &shardCheck{needed: 2, outstanding: 3}
+	s := &groupCheck{needed: 2, outstanding: 3}
 	near := target{node: "near"}
-	c.add(near, query{shard: s})
-	c.add(target{node: "far"}, query{shard: s})
+	c.add(near, query{group: s})
+	c.add(target{node: "far"}, query{group: s})
 	c.handleReplies(c.queries[near], []transport.ReadIndexReply{{OK: true}})
 	c.markLate()
 	voters := []transport.Member{{Node: "far"}, {Node: "near"}, {Node: "unasked"}}

@@ -8,8 +8,8 @@ import (
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
-// expectTime is added to the period of each call of ExpectCommits, because further calls are likely to follow.
-const expectTime = time.Second
+// expectCommitsMargin is added to the period of each call of ExpectCommits, because further calls are likely to follow.
+const expectCommitsMargin = time.Second
 
 // ExpectCommits is for callers that will depend on the progress of local replicas during a period, without running a read barrier.
 // Leaders normally delay their commit notices, the messages that only carry a new commit index; during the period they send them to
@@ -27,7 +27,7 @@ func (r *Reader) ExpectCommits(ctx context.Context, shards []base.ShardID, perio
 		if last == nil {
 			now = time.Now()
 		}
-		if last = g; g.expectCommits(now, period+expectTime) {
+		if last = g; g.expectCommits(now, period+expectCommitsMargin) {
 			behind = append(behind, g)
 		}
 	}

@@ -45,7 +45,7 @@ func (r *Reader) countIn(ctx context.Context, v *View, shards []base.ShardID, re
 	if remote := ro; len(v.Others) > 0 && !rest.Empty() {
 		remote.Now = v.now
 		both.Go(func() (err error) {
-			elsewhere, err = r.Remote.Count(ctx, v.Others, rest, r.scanWithOwn(ctx, v.Others, rest, remote))
+			elsewhere, err = r.Remote.Count(ctx, v.Others, rest, r.scanOptionsWithOwnWrites(ctx, v.Others, rest, remote))
 			return err
 		})
 	}

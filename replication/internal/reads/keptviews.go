@@ -46,11 +46,11 @@ type KeptViews struct {
 // keptView is a view that another node reads.
 type keptView struct {
 	*View
-	shards  []base.ShardID
-	turn    chan struct{} // a lock that is held while the view is read; a channel, because a read may wait long for other nodes
-	readers int           // running reads; protected by KeptViews.mu, like the fields below
-	dropped bool          // the view has been dropped, and its last reader closes it
-	renewed time.Time
+	shards   []base.ShardID
+	readLock chan struct{} // a lock that is held while the view is read; a channel, because a read may wait long for other nodes
+	readers  int           // running reads; protected by KeptViews.mu, like the fields below
+	dropped  bool          // the view has been dropped, and its last reader closes it
+	renewed  time.Time
 }
 
 // NewKeptViews returns the KeptViews of a node. sendsNewest reports whether all nodes can decode transport.ViewReply.Newest.
@@ -83,7 +83,7 @@ func (k *KeptViews) open(ctx context.Context, q *transport.Request, query *trans
 	if err != nil {
 		return err
 	}
-	v := &keptView{View: view, shards: q.Shards, turn: make(chan struct{}, 1)}
+	v := &keptView{View: view, shards: q.Shards, readLock: make(chan struct{}, 1)}
 	if len(v.Others) > 0 {
 		err = errRegrouped
 		if group := k.r.Shard(q.Shard).Group(); k.r.Shard(v.Others[0]).Group() == group {
@@ -148,8 +148,8 @@ func (k *KeptViews) read(ctx context.Context, q *transport.Request, query *trans
 	}
 	defer k.leave(v)
 	select {
-	case v.turn <- struct{}{}:
-		defer func() { <-v.turn }()
+	case v.readLock <- struct{}{}:
+		defer func() { <-v.readLock }()
 	case <-ctx.Done():
 		return base.GivenUp(ctx)
 	}

@@ -69,7 +69,7 @@ func (r *Reader) ResolvedView(ctx context.Context, shards []base.ShardID, match 
 		locks := r.captureLocks(shards)
 		anchors, _ := r.Split(anchorsOf(locks, match), ro)
 		if len(anchors.Shards) > 0 {
-			r.awaitOwn(ctx, anchors.Shards, r.Own.ofRange(ro, base.All())) // this node may have acknowledged the transaction
+			r.awaitOwnWrites(ctx, anchors.Shards, r.Own.ofRange(ro, base.All())) // this node may have acknowledged the transaction
 			if err := r.wait(ctx, anchors.Shards, ro); err != nil {
 				return nil, err
 			}

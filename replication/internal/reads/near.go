@@ -22,8 +22,8 @@ const (
 // NearCache caches the responses of other nodes to stale gets. It needs no invalidation by other nodes: each response has a bound on
 // its age, and is used only while that bound satisfies the read. This node's own writes do invalidate it; see Reader.Wrote.
 type NearCache struct {
-	asked atomic.Int64 // cached responses plus requests in flight; while it is 0, writers skip the lock
-	seed  maphash.Seed
+	entries atomic.Int64 // cached responses plus requests in flight; while it is 0, writers skip the lock
+	seed    maphash.Seed
 
 	mu     sync.Mutex // protects what follows
 	items  map[base.Key]nearItem
@@ -57,7 +57,7 @@ func (c *NearCache) stripe(key base.Key) *uint64 {
 
 // get returns the cached item of a key if it is at most maxAge old. now is the time against which expiry is checked.
 func (c *NearCache) get(key base.Key, maxAge time.Duration, now time.Time) (it base.Item, found bool) {
-	if c.asked.Load() == 0 {
+	if c.entries.Load() == 0 {
 		return it, false
 	}
 	c.mu.Lock()
@@ -75,21 +75,21 @@ func (c *NearCache) get(key base.Key, maxAge time.Duration, now time.Time) (it b
 	return it, true
 }
 
-// ask registers a request for a key, and returns the key's write counter. The caller must pass that value to keep afterwards.
-func (c *NearCache) ask(key base.Key) (writes uint64) {
-	c.asked.Add(1)
+// beginFetch registers a request for a key, and returns the key's write counter. The caller must pass that value to endFetch afterwards.
+func (c *NearCache) beginFetch(key base.Key) (writes uint64) {
+	c.entries.Add(1)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return *c.stripe(key)
 }
 
-// keep completes a request that ask has registered. It caches the response, unless that is nil or too large, or this node may have
+// endFetch completes a request that beginFetch has registered. It caches the response, unless that is nil or too large, or this node may have
 // written the key meanwhile.
-func (c *NearCache) keep(key base.Key, writes uint64, answer *nearItem) {
+func (c *NearCache) endFetch(key base.Key, writes uint64, answer *nearItem) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if answer == nil || *c.stripe(key) != writes || answer.bytes() > maxNearBytes/16 {
-		c.asked.Add(-1)
+		c.entries.Add(-1)
 		return
 	}
 	c.dropLocked(key)
@@ -108,14 +108,14 @@ func (c *NearCache) dropLocked(key base.Key) {
 	if old, found := c.items[key]; found {
 		delete(c.items, key)
 		c.bytes -= old.bytes()
-		c.asked.Add(-1)
+		c.entries.Add(-1)
 	}
 }
 
 // Wrote invalidates a key in the NearCache after a write by this node has completed, because its caller must see it from now on.
 func (r *Reader) Wrote(key base.Key) {
 	c := r.Near
-	if c == nil || c.asked.Load() == 0 {
+	if c == nil || c.entries.Load() == 0 {
 		return
 	}
 	c.mu.Lock()
@@ -127,7 +127,7 @@ func (r *Reader) Wrote(key base.Key) {
 // WroteRange is Wrote for all keys of a range.
 func (r *Reader) WroteRange(rng base.Range) {
 	c := r.Near
-	if c == nil || c.asked.Load() == 0 {
+	if c == nil || c.entries.Load() == 0 {
 		return
 	}
 	c.mu.Lock()
@@ -152,8 +152,8 @@ func (r *Reader) getElsewhere(ctx context.Context, id base.ShardID, key base.Key
 		return it, nil
 	}
 	ro.MaxStale /= 2
-	writes, answer := r.Near.ask(key), (*nearItem)(nil)
-	defer func() { r.Near.keep(key, writes, answer) }()
+	writes, answer := r.Near.beginFetch(key), (*nearItem)(nil)
+	defer func() { r.Near.endFetch(key, writes, answer) }()
 	sent := time.Now()
 	it, err := r.getRemote(ctx, id, key, ro)
 	if err == nil {
@@ -163,7 +163,7 @@ func (r *Reader) getElsewhere(ctx context.Context, id base.ShardID, key base.Key
 }
 
 func (r *Reader) getRemote(ctx context.Context, id base.ShardID, key base.Key, ro base.ReadOptions) (it base.Item, err error) {
-	err = r.askWithOwn(ctx, ro, r.Own.ofKeys(ro, key), func(ctx context.Context, ro base.ReadOptions) (err error) {
+	err = r.readWithOwnWrites(ctx, ro, r.Own.ofKeys(ro, key), func(ctx context.Context, ro base.ReadOptions) (err error) {
 		it, _, err = r.Remote.Get(ctx, id, key, ro)
 		return err
 	})

@@ -101,8 +101,8 @@ func TestNearCacheSeesOwnWrites(t *testing.T) {
 		return &nearItem{base.Item{Key: key, Version: 1, Value: []byte("old")}, time.Now(), 0}
 	}
 	has := func(key base.Key) bool { _, found := c.get(key, time.Hour, time.Now()); return found }
-	c.keep(key, c.ask(key), answer(key))
-	c.keep(other, c.ask(other), answer(other))
+	c.endFetch(key, c.beginFetch(key), answer(key))
+	c.endFetch(other, c.beginFetch(other), answer(other))
 	if !has(key) || !has(other) {
 		t.Fatal("answers are not remembered")
 	}
@@ -110,21 +110,21 @@ func TestNearCacheSeesOwnWrites(t *testing.T) {
 	if has(key) || !has(other) {
 		t.Error("a write drops its key, and no other")
 	}
-	asked := c.ask(key)
+	asked := c.beginFetch(key)
 	r.Wrote(key)
-	c.keep(key, asked, answer(key))
+	c.endFetch(key, asked, answer(key))
 	if has(key) {
 		t.Error("an answer from before the write is remembered")
 	}
 	r.WroteRange(base.All())
-	if has(other) || c.asked.Load() != 0 || c.bytes != 0 {
-		t.Errorf("%d answers with %d bytes are left", c.asked.Load(), c.bytes)
+	if has(other) || c.entries.Load() != 0 || c.bytes != 0 {
+		t.Errorf("%d answers with %d bytes are left", c.entries.Load(), c.bytes)
 	}
 	for i := range 10 * maxNearBytes / (100 << 10) {
 		key := base.K("large", strconv.Itoa(i))
 		big := answer(key)
 		big.item.Value = make([]byte, 100<<10)
-		c.keep(key, c.ask(key), big)
+		c.endFetch(key, c.beginFetch(key), big)
 	}
 	if c.bytes > maxNearBytes || c.bytes < maxNearBytes/2 {
 		t.Errorf("%d bytes are remembered", c.bytes)

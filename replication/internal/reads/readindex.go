@@ -34,7 +34,7 @@ func (g *Group) readIndex(started time.Time, timeout time.Duration, r *GroupRepl
 		term, leads := g.LeaderTerm()
 		wait := n.AttemptTimeout
 		if leads {
-			wait /= checkTimeoutPart
+			wait /= checkTimeoutDivisor
 		}
 		rs, err := n.Engine.ReadIndex(g.ID, n.RequestTimeout)
 		switch {
@@ -63,7 +63,7 @@ func (g *Group) readIndex(started time.Time, timeout time.Duration, r *GroupRepl
 // mayAwaitIndex returns nil if ReadIndex is worth another attempt, and otherwise the reason why it is not.
 func (g *Group) mayAwaitIndex(waited, timeout time.Duration, r *GroupReplica) error {
 	n := g.node
-	if g.leadsAndWorks() { // no other node can serve
+	if g.isHealthyLeader() { // no other node can serve
 		timeout = n.RequestTimeout
 	}
 	switch {
@@ -81,9 +81,9 @@ func (g *Group) mayAwaitIndex(waited, timeout time.Duration, r *GroupReplica) er
 // and may first wait for the sync of another worker.
 const rotationSaves = 4
 
-// leadsAndWorks reports whether this node leads the group, and would notice a loss of its leadership. Raft steps down without a quorum,
+// isHealthyLeader reports whether this node leads the group, and would notice a loss of its leadership. Raft steps down without a quorum,
 // but only between two saves of its log. So the running save must not have taken longer than a save that begins a new log file.
-func (g *Group) leadsAndWorks() bool {
+func (g *Group) isHealthyLeader() bool {
 	n := g.node
 	_, leads := g.LeaderTerm()
 	return leads && n.Engine.SavingFor() < n.AttemptTimeout+rotationSaves*n.Engine.SlowSave()

@@ -57,7 +57,7 @@ func (r *Reader) openScan(ctx context.Context, rng base.Range, ro base.ReadOptio
 		return nil, nil, rest, err
 	}
 	shards = r.ShardsIn(rest)
-	r.awaitOwn(ctx, shards, r.Own.ofRange(ro, rest))
+	r.awaitOwnWrites(ctx, shards, r.Own.ofRange(ro, rest))
 	if v, err = r.ViewRange(ctx, shards, rest, ro); err != nil {
 		return nil, nil, rest, r.staleError(err, shards, ro)
 	}
@@ -116,7 +116,7 @@ func (v *View) Scan(ctx context.Context, shards []base.ShardID, r base.Range, ro
 		}
 		for it, err := range items {
 			if err == nil {
-				err = v.ended(ctx)
+				err = v.stopError(ctx)
 			}
 			if err != nil {
 				yield(base.Item{}, err)
@@ -133,7 +133,7 @@ func (v *View) Scan(ctx context.Context, shards []base.ShardID, r base.Range, ro
 func (v *View) scanOthers(ctx context.Context, others []base.ShardID, r base.Range, ro base.ReadOptions, local []*transport.Cursor) iter.Seq2[base.Item, error] {
 	if v.remote == nil {
 		ro.Now = v.now
-		return v.r.Remote.Scan(ctx, others, r, v.r.scanWithOwn(ctx, others, r, ro), v.Watermarks.Note, local...)
+		return v.r.Remote.Scan(ctx, others, r, v.r.scanOptionsWithOwnWrites(ctx, others, r, ro), v.Watermarks.Note, local...)
 	}
 	return func(yield func(base.Item, error) bool) {
 		cursors, stop, err := v.remote.openCursors(ctx, others, r, ro)
@@ -159,8 +159,8 @@ func pageFirst(c *transport.Cursor, rest iter.Seq2[base.Item, error]) iter.Seq2[
 	}
 }
 
-// ended returns an error if a scan must stop, because ctx is done or the store is unusable.
-func (v *View) ended(ctx context.Context) error {
+// stopError returns an error if a scan must stop, because ctx is done or the store is unusable.
+func (v *View) stopError(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return base.GivenUp(ctx)
 	}
