@@ -75,27 +75,27 @@ func (c *Command) Verdict(res *Result) *Verdict {
 // has collected from the other shards.
 func (c *Command) Outcome(part *Result) *Result {
 	known := &c.Step.Outcome
-	whole := &Result{Status: part.Status, Version: part.Version, Versions: slices.Clone(known.Versions), Failed: slices.Clone(known.Failed)}
+	total := &Result{Status: part.Status, Version: part.Version, Versions: slices.Clone(known.Versions), Failed: slices.Clone(known.Failed)}
 	if len(part.Sums)+len(known.Sums) > 0 {
-		whole.Sums = make([]Sum, len(whole.Versions))
-		copy(whole.Sums, known.Sums)
+		total.Sums = make([]Sum, len(total.Versions))
+		copy(total.Sums, known.Sums)
 	}
-	for i, v := range whole.Versions {
+	for i, v := range total.Versions {
 		if v == base.PendingVersion {
-			whole.Versions[i] = part.Version
+			total.Versions[i] = part.Version
 		}
 	}
 	for i, at := range c.Positions {
-		whole.Versions[at] = part.Versions[i]
+		total.Versions[at] = part.Versions[i]
 		if i < len(part.Sums) {
-			whole.Sums[at] = part.Sums[i]
+			total.Sums[at] = part.Sums[i]
 		}
 	}
 	for _, i := range part.Failed {
-		whole.Failed = append(whole.Failed, c.Positions[i])
+		total.Failed = append(total.Failed, c.Positions[i])
 	}
-	slices.Sort(whole.Failed)
-	return whole
+	slices.Sort(total.Failed)
+	return total
 }
 
 // Commit returns the command that commits a prepared transaction at a version. v is nil unless the transaction has hot keys.
