@@ -182,10 +182,10 @@ func (s *Store) openEngine() error {
 		err = s.finishCreation()
 	}
 	if err == nil {
-		s.foundMark, err = s.readMark()
+		s.markAtOpen, err = s.readMark()
 	}
 	if err == nil {
-		mendFormat(s.cfg.FS, s.cfg.Dir)
+		repairFormat(s.cfg.FS, s.cfg.Dir)
 		s.huge.Watch(s.db, s.cfg.MemTableBytes)
 	}
 	return cmp.Or(s.fence.Err(), err)
@@ -222,8 +222,8 @@ func (s *Store) start() {
 	s.tasks.Go(func() { s.reclaim(ctx) })
 	format := new(diskio.Kept)
 	format.Keep(s.cfg.FS, s.fs.PathJoin(s.cfg.Dir, formatFile), encodeFormat(formatVersion))
-	patrol := diskio.Patrol{FS: s.fs, DB: s.db, Kept: []*diskio.Kept{format}, Findings: s.cfg.Findings}
-	s.tasks.Go(func() { patrol.Run(ctx) })
+	scrubber := diskio.Patrol{FS: s.fs, DB: s.db, Kept: []*diskio.Kept{format}, Findings: s.cfg.Findings}
+	s.tasks.Go(func() { scrubber.Run(ctx) })
 }
 
 // encodeFormat returns a format file: the version with a checksum.
@@ -254,8 +254,8 @@ func checkFormat(fsys vfs.FS, dir string) (fresh bool, err error) {
 	return false, diskio.Typed("read "+formatFile, err)
 }
 
-// mendFormat rewrites the format file and its copy if one of them is missing or corrupt. It ignores errors, since one intact file is enough.
-func mendFormat(fsys vfs.FS, dir string) {
+// repairFormat rewrites the format file and its copy if one of them is missing or corrupt. It ignores errors, since one intact file is enough.
+func repairFormat(fsys vfs.FS, dir string) {
 	path := fsys.PathJoin(dir, formatFile)
 	if file, err := diskio.ReadTwice(fsys, path, maxFormatBytes, decodeFormat); err == nil && !file.Same() {
 		_ = diskio.ReplaceTwice(fsys, path, file.Data)

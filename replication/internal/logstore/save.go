@@ -266,19 +266,19 @@ func (n *replicaState) publishLastIndex() { n.lastIndex.Store(max(n.last, n.snap
 // former members, or wait for the vote of a removed member. entries are the newly appended entries; a membership change among them
 // implies that the previous change is committed. The caller holds n.mu.
 func (n *replicaState) mustWriteCommit(entries []raftpb.Entry) bool {
-	hidden := n.hidesChange()
+	hidden := n.hasUnstoredConfigCommit()
 	for i := range entries {
 		if entries[i].Type == raftpb.ConfigChangeEntry {
 			n.configChange = entries[i].Index
-			hidden = hidden || n.commit < n.state.Commit
+			hidden = hidden || n.storedCommit < n.state.Commit
 		}
 	}
-	return hidden || n.hidesChange()
+	return hidden || n.hasUnstoredConfigCommit()
 }
 
-// hidesChange reports whether a membership change may be committed beyond the stored commit index. The caller holds n.mu.
-func (n *replicaState) hidesChange() bool {
-	return n.commit < min(n.loaded, n.state.Commit) || n.commit < n.configChange && n.configChange <= n.state.Commit
+// hasUnstoredConfigCommit reports whether a membership change may be committed beyond the stored commit index. The caller holds n.mu.
+func (n *replicaState) hasUnstoredConfigCommit() bool {
+	return n.storedCommit < min(n.loaded, n.state.Commit) || n.storedCommit < n.configChange && n.configChange <= n.state.Commit
 }
 
 // putState adds the hard state to the batch if the term or the vote has changed, or if the commit index is at least commitLag ahead
@@ -289,16 +289,16 @@ func (n *replicaState) putState(b *pebble.Batch, u *raftpb.Update, commitLag uin
 	}
 	durable = u.State.Term != n.state.Term || u.State.Vote != n.state.Vote
 	n.state = u.State
-	if !durable && n.state.Commit < n.commit+commitLag {
+	if !durable && n.state.Commit < n.storedCommit+commitLag {
 		return false, nil
 	}
-	durable = durable || n.hidesChange()
+	durable = durable || n.hasUnstoredConfigCommit()
 	return durable, n.writeState(b, idOf(u))
 }
 
 // writeState adds the hard state. The caller holds n.mu.
 func (n *replicaState) writeState(b *pebble.Batch, id raftio.NodeInfo) error {
-	n.commit = n.state.Commit
+	n.storedCommit = n.state.Commit
 	op := b.SetDeferred(nodeKeyLen, 1+n.state.Size())
 	appendNodeKey(op.Key[:0], kindState, id)
 	return finishRecord(op, &n.state)

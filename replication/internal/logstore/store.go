@@ -28,7 +28,7 @@ type Store struct {
 	huge  diskio.HugePages // requests huge pages for the memory of db
 	lock  io.Closer
 
-	foundMark uint64 // the log's mark (see markRecord) when it was opened
+	markAtOpen uint64 // the log's mark (see markRecord) when it was opened
 
 	yielder  base.Yielder              // lets other goroutines run before a sync
 	saving   [StepWorkers]atomic.Int64 // when the running SaveRaftState of each worker began, in Unix nanoseconds, or 0
@@ -71,7 +71,7 @@ type Store struct {
 type replicaState struct {
 	mu           sync.Mutex
 	state        raftpb.State
-	commit       uint64 // the stored commit index, which may lag behind state.Commit
+	storedCommit uint64 // the stored commit index, which may lag behind state.Commit
 	snapshot     uint64 // the index of the snapshot record; 0 if there is none
 	snapshotTerm uint64
 	// configChange is the index of the last entry that is known to be a membership change. loaded is the last index of the log when
@@ -143,7 +143,7 @@ func (s *Store) putCommits(b *pebble.Batch) error {
 	var err error
 	for id, n := range s.replicas.byID {
 		n.mu.Lock()
-		if n.commit != n.state.Commit {
+		if n.storedCommit != n.state.Commit {
 			err = errors.Join(err, n.writeState(b, id))
 		}
 		n.mu.Unlock()
@@ -179,7 +179,7 @@ func (s *Store) enter() error {
 		s.open.RUnlock()
 		return fmt.Errorf("%w: raft log", base.ErrClosed)
 	}
-	s.park()
+	s.blockIfFailed()
 	return nil
 }
 
@@ -189,12 +189,12 @@ func (s *Store) leave(what string, err error) {
 	if err != nil {
 		s.fence.Trip(diskio.Typed(what, err))
 	}
-	s.park()
+	s.blockIfFailed()
 	s.open.RUnlock()
 }
 
-// park blocks until Release if the store has failed.
-func (s *Store) park() {
+// blockIfFailed blocks until Release if the store has failed.
+func (s *Store) blockIfFailed() {
 	if s.fence.Err() != nil {
 		<-s.released
 	}
@@ -236,7 +236,7 @@ func (s *Store) loadReplica(id raftio.NodeInfo) (*replicaState, error) {
 	if _, err := s.get(nodeKey(kindState, id), &n.state); err != nil {
 		return nil, err
 	}
-	n.commit = n.state.Commit
+	n.storedCommit = n.state.Commit
 	var snapshot raftpb.Snapshot
 	if _, err := s.get(nodeKey(kindSnapshot, id), &snapshot); err != nil {
 		return nil, err
