@@ -32,8 +32,8 @@ type hub struct {
 
 	mu        sync.Mutex    // protects the fields below, and the mutable fields of the subscriptions
 	at        base.Position // the subscriptions have been told of all changes up to here; zero at first
-	fresh     time.Time     // the position at includes all writes that were acknowledged before this time
-	over      bool          // the hub has stopped: it was unused, the group's shards have changed, or the Service is closed
+	freshAsOf time.Time     // the position at includes all writes that were acknowledged before this time
+	stopped   bool          // the hub has stopped: it was unused, the group's shards have changed, or the Service is closed
 	idle      time.Time     // when the last watch left
 	count     int
 	narrow    map[string]map[*subscription]struct{} // watches of a single primary, by that primary
@@ -93,7 +93,7 @@ func (s *Service) newHub(group base.GroupID) *hub {
 		}
 	}
 	if !s.tasks.Spawn(h.run) {
-		h.over = true
+		h.stopped = true
 	}
 	return h
 }
@@ -114,19 +114,19 @@ func (sub *subscription) end() {
 	}
 }
 
-// state is a snapshot of a subscription and its hub. The hub has seen all changes up to the version seen; fresh and over are copies
-// of its fields.
+// state is a snapshot of a subscription and its hub. The hub has seen all changes up to the version seen; freshAsOf and stopped are
+// copies of its fields.
 type state struct {
-	seen  base.Version
-	fresh time.Time
-	last  base.Version // the highest version of the changes that the watch has not read; 0 if there are none
-	over  bool
+	seen      base.Version
+	freshAsOf time.Time
+	last      base.Version // the highest version of the changes that the watch has not read; 0 if there are none
+	stopped   bool
 }
 
 func (sub *subscription) state() state {
 	sub.hub.mu.Lock()
 	defer sub.hub.mu.Unlock()
-	return state{sub.hub.at.Before(), sub.hub.fresh, sub.last, sub.hub.over}
+	return state{sub.hub.at.Before(), sub.hub.freshAsOf, sub.last, sub.hub.stopped}
 }
 
 // mayHave reports whether there may be changes in (after, to] that the watch has not read. No unread change is older than first.
@@ -203,7 +203,7 @@ func (h *hub) run() {
 			h.pause()
 			continue
 		}
-		h.note(a, began.Add(-freshness))
+		h.handleAnswer(a, began.Add(-maxStaleness))
 	}
 }
 
@@ -229,8 +229,8 @@ func (h *hub) abandoned() bool {
 	defer h.s.mu.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.over = h.over || h.count == 0 && !h.idle.IsZero() && time.Since(h.idle) >= hubLinger
-	return h.over
+	h.stopped = h.stopped || h.count == 0 && !h.idle.IsZero() && time.Since(h.idle) >= hubLinger
+	return h.stopped
 }
 
 // stop unregisters the hub and wakes all its watches, which then subscribe to a new hub.
@@ -242,7 +242,7 @@ func (h *hub) stop() {
 	h.s.mu.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.over = true
+	h.stopped = true
 	for sub := range h.all {
 		sub.signal()
 	}
@@ -275,8 +275,8 @@ func (h *hub) next() *query {
 	return q
 }
 
-// note processes the answer to a query of the hub: it wakes the affected watches, and advances the hub's position.
-func (h *hub) note(a *answer, fresh time.Time) {
+// handleAnswer processes the answer to a query of the hub: it wakes the affected watches, and advances the hub's position.
+func (h *hub) handleAnswer(a *answer, fresh time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if a.reached.Compare(h.at) > 0 {
@@ -285,11 +285,11 @@ func (h *hub) note(a *answer, fresh time.Time) {
 				sub.changed(h.at.Before()+1, a.reached.Version)
 			}
 		}
-		h.tell(a.changes)
+		h.dispatch(a.changes)
 		h.at = a.reached
 	}
-	if fresh.After(h.fresh) {
-		h.fresh = fresh
+	if fresh.After(h.freshAsOf) {
+		h.freshAsOf = fresh
 	}
 	for sub := range h.waiting {
 		if sub.want <= h.at.Before() {
@@ -299,12 +299,12 @@ func (h *hub) note(a *answer, fresh time.Time) {
 	}
 }
 
-// tell passes changes to the subscriptions that they affect. It sorts the list by key, and each subscription searches it once for its
+// dispatch passes changes to the subscriptions that they affect. It sorts the list by key, and each subscription searches it once for its
 // range. So larger pages take little longer, and a hub that lags can catch up. REQUIRES: mu is held.
-func (h *hub) tell(list []storage.Change) {
+func (h *hub) dispatch(list []storage.Change) {
 	list = slices.DeleteFunc(list, func(c storage.Change) bool {
 		if c.Kind == base.EventDeleteRange {
-			h.tellRemoval(&c)
+			h.dispatchRangeDeletion(&c)
 		}
 		return c.Kind == base.EventDeleteRange
 	})
@@ -324,8 +324,8 @@ func (h *hub) tell(list []storage.Change) {
 	}
 }
 
-// tellRemoval passes a range deletion, which is within one primary, to the subscriptions that it affects. REQUIRES: mu is held.
-func (h *hub) tellRemoval(c *storage.Change) {
+// dispatchRangeDeletion passes a range deletion, which is within one primary, to the subscriptions that it affects. REQUIRES: mu is held.
+func (h *hub) dispatchRangeDeletion(c *storage.Change) {
 	for _, subs := range [...]map[*subscription]struct{}{h.narrow[c.Key.Primary], h.wide} {
 		for sub := range subs {
 			if c.Touches(sub.r) {
@@ -362,7 +362,7 @@ func (h *hub) advance() {
 func (h *hub) awaited() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.advancing = len(h.waiting) > 0 && !h.over
+	h.advancing = len(h.waiting) > 0 && !h.stopped
 	return h.advancing
 }
 

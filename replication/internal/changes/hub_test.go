@@ -45,7 +45,7 @@ func TestHubTellsFirstAndLastChange(t *testing.T) {
 			}
 			want[subscribe(r)] = versions
 		}
-		h.note(a, time.Time{})
+		h.handleAnswer(a, time.Time{})
 		for sub, versions := range want {
 			if got := [2]base.Version{sub.first, sub.last}; got != versions {
 				t.Fatalf("the watch of %v has heard of %v, want %v", sub.r, got, versions)
@@ -66,6 +66,6 @@ func BenchmarkHubPage(b *testing.B) {
 		page[i] = storage.Change{Kind: base.EventPut, Version: 1, Key: base.K("mail", fmt.Sprint("job/", i))}
 	}
 	for b.Loop() {
-		h.note(&answer{reached: base.Position{Version: h.at.Version + 1}, changes: slices.Clone(page)}, time.Time{})
+		h.handleAnswer(&answer{reached: base.Position{Version: h.at.Version + 1}, changes: slices.Clone(page)}, time.Time{})
 	}
 }

@@ -21,7 +21,7 @@ const maxMarkDelay = 100 * time.Millisecond
 // acknowledged before the call. It returns 0 if the shard cannot record the puts.
 func (s *Service) Mark(ctx context.Context, primary string) (base.Version, error) {
 	r := base.Primary(primary)
-	a, err := s.askPatiently(ctx, &query{kind: askMark, shards: s.cfg.Reader.ShardsIn(r), rng: r})
+	a, err := s.askWithRetries(ctx, &query{kind: askMark, shards: s.cfg.Reader.ShardsIn(r), rng: r})
 	if err != nil {
 		return 0, err
 	}
@@ -55,7 +55,7 @@ func (s *Service) followInOnePass(ctx context.Context, shard base.ShardID, marks
 	q.current = current
 	resolved := base.Version(math.MaxInt64)
 	for {
-		a, err := s.askPatiently(ctx, q)
+		a, err := s.askWithRetries(ctx, q)
 		if err != nil {
 			return false, err
 		}
@@ -108,8 +108,8 @@ func firstWritten(marks base.WriteMarks, puts []storage.Change) *base.WriteMark 
 	return nil
 }
 
-// askPatiently retries a query while its shard moves, changes its group or elects a leader, for at most the CallTimeout.
-func (s *Service) askPatiently(ctx context.Context, q *query) (*answer, error) {
+// askWithRetries retries a query while its shard moves, changes its group or elects a leader, for at most the CallTimeout.
+func (s *Service) askWithRetries(ctx context.Context, q *query) (*answer, error) {
 	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
 	defer cancel()
 	for failures := 0; ; failures++ {

@@ -146,7 +146,7 @@ func (w *world) poll(h *hub) {
 	if err != nil {
 		return
 	}
-	h.note(a, time.Now())
+	h.handleAnswer(a, time.Now())
 	if w.off != "least" || w.finishing {
 		return
 	}

@@ -51,7 +51,7 @@ func (x *reader) read() {
 			s: x.w.client, ctx: context.Background(), yield: x.take, wake: make(chan struct{}, 1), served: time.Now(),
 			Request: Request{Range: x.rng, Snapshot: x.snapshot, Cursor: x.cursor},
 		}
-		x.w.must(x.watch.place())
+		x.w.must(x.watch.setStart())
 		x.waiting = true
 	}
 	if x.waiting {
@@ -66,15 +66,15 @@ func (x *reader) read() {
 	}
 	switch {
 	case x.watch.stopped:
-		x.watch.leave()
+		x.watch.unsubscribe()
 		x.watch = nil
 	case err == nil:
 	case errors.Is(err, errRegrouped), transient(err):
-		x.watch.leave()
+		x.watch.unsubscribe()
 		x.waiting = true
 	case errors.Is(err, base.ErrTooOld):
-		x.watch.leave()
-		x.waiting, x.ended = true, !x.watch.anew()
+		x.watch.unsubscribe()
+		x.waiting, x.ended = true, !x.watch.restart()
 	default:
 		x.w.must(err)
 	}

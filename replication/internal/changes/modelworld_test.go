@@ -205,12 +205,12 @@ func (w *world) found(at base.Version) {
 // route tells the nodes which replicas there are. Watches learn it as from hub.stop and hub.run.
 func (w *world) route() {
 	for _, h := range w.client.hubs {
-		h.over = true
+		h.stopped = true
 	}
 	clear(w.client.hubs)
 	for _, g := range w.groups {
 		h := w.client.newHub(g.id)
-		h.over = false
+		h.stopped = false
 		w.client.hubs[g.id] = h
 		for _, n := range w.nodes {
 			for _, id := range g.shards {

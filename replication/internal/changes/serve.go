@@ -23,10 +23,10 @@ const (
 	pageSkipped = 10 * pageItems
 	// maxAnswerBytes bounds the pages of all shards together. Each page has at least one change, and an answer has to fit in a message.
 	maxAnswerBytes = 8 << 20
-	// freshness is how stale a replica may be at most when it reports that nothing has changed.
-	freshness = 2 * time.Second
-	// maxKeeping is how many shards are asked at a time to record the changes of a range.
-	maxKeeping = 32
+	// maxStaleness is how stale a replica may be at most when it reports that nothing has changed.
+	maxStaleness = 2 * time.Second
+	// maxParallelKeeps is how many shards are asked at a time to record the changes of a range.
+	maxParallelKeeps = 32
 )
 
 // ask answers a query on this node if it has current replicas of all the shards, and otherwise sends it to another node.
@@ -40,7 +40,7 @@ func (s *Service) ask(ctx context.Context, q *query) (*answer, error) {
 	}
 	if s.cfg.CallTimeout != 0 { // a node whose disk hangs still answers pings
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, s.patience())
+		ctx, cancel = context.WithTimeout(ctx, s.silenceTimeout())
 		defer cancel()
 	}
 	buf, err := s.cfg.Reader.Remote.Changes(ctx, others[0], q.append(nil))
@@ -105,7 +105,7 @@ func (s *Service) serve(ctx context.Context, q *query, local reads.Local) (a *an
 	default:
 		a, err = s.changes(ctx, q, local, machines)
 	}
-	if err == nil && (inFlux(machines) || !s.cfg.Reader.Unchanged(local)) {
+	if err == nil && (anyInconsistent(machines) || !s.cfg.Reader.Unchanged(local)) {
 		err = errNotHere(q.shards[0])
 	}
 	if err != nil {
@@ -114,8 +114,8 @@ func (s *Service) serve(ctx context.Context, q *query, local reads.Local) (a *an
 	return a, nil
 }
 
-// inFlux reports whether a replica is installing a snapshot, or has given up its shards. Its machines may not describe its data then.
-func inFlux(machines []*kvfsm.Machine) bool {
+// anyInconsistent reports whether a replica is installing a snapshot, or has given up its shards. Its machines may not describe its data then.
+func anyInconsistent(machines []*kvfsm.Machine) bool {
 	return slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool { return !m.Consistent() })
 }
 
@@ -132,7 +132,7 @@ func (s *Service) begin(ctx context.Context, q *query, machines []*kvfsm.Machine
 		keep = s.cfg.KeepPrevious
 	}
 	var all errgroup.Group
-	all.SetLimit(maxKeeping)
+	all.SetLimit(maxParallelKeeps)
 	for _, m := range machines {
 		_, until, kept := m.KeptFor(q.rng, q.previous)
 		if kept && until > now+6*quarter {
@@ -193,7 +193,7 @@ func (s *Service) resolved(machines []*kvfsm.Machine) base.Version {
 
 // changes answers askProgress, askKeys and askChanges. If there are no changes after the query's position, it waits for up to q.wait.
 func (s *Service) changes(ctx context.Context, q *query, local reads.Local, machines []*kvfsm.Machine) (*answer, error) {
-	if err := s.recent(ctx, q.shards); err != nil {
+	if err := s.waitRecent(ctx, q.shards); err != nil {
 		return nil, err
 	}
 	s.cfg.Reader.ExpectCommits(ctx, q.shards, q.wait)
@@ -219,7 +219,7 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 	if err != nil {
 		return nil, err
 	}
-	if inFlux(machines) {
+	if anyInconsistent(machines) {
 		return nil, errNotHere(q.shards[0])
 	}
 	// Check for removed changes only after reading the histories, so that no removal is missed; see kvfsm.Machine.KeptSince.
@@ -247,11 +247,11 @@ func (s *Service) heldUp(machines []*kvfsm.Machine, to base.Version) bool {
 	})
 }
 
-// recent waits until the replicas of this node have every write that was acknowledged more than freshness ago.
-func (s *Service) recent(ctx context.Context, shards []base.ShardID) error {
+// waitRecent waits until the replicas of this node have every write that was acknowledged more than maxStaleness ago.
+func (s *Service) waitRecent(ctx context.Context, shards []base.ShardID) error {
 	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
 	defer cancel()
-	return s.cfg.Reader.Log.WaitRecent(ctx, shards, freshness)
+	return s.cfg.Reader.Log.WaitRecent(ctx, shards, maxStaleness)
 }
 
 // await returns the version up to which the histories are complete, once that is past the query's position or q.wait has elapsed. It
@@ -332,7 +332,7 @@ func (s *Service) read(q *query, machines []*kvfsm.Machine, to base.Version) (a 
 		}
 		if bytes += bytesOf(a.changes[before:]); bytes > maxAnswerBytes {
 			a.changes = merge(a.changes, a.reached)
-			a.cut(maxAnswerBytes / 2) // so that the next shard does not cause another merge
+			a.truncate(maxAnswerBytes / 2) // so that the next shard does not cause another merge
 			bytes = bytesOf(a.changes)
 		}
 	}
@@ -349,8 +349,8 @@ func bytesOf(list []storage.Change) (bytes int) {
 	return bytes
 }
 
-// cut truncates an answer after the change at which its size reaches bytes. The changes must be sorted by position.
-func (a *answer) cut(bytes int) {
+// truncate truncates an answer after the change at which its size reaches bytes. The changes must be sorted by position.
+func (a *answer) truncate(bytes int) {
 	for i := 1; i < len(a.changes); i++ {
 		last, next := &a.changes[i-1], &a.changes[i]
 		if bytes -= last.Bytes(); bytes > 0 || last.Position() == next.Position() {
@@ -392,7 +392,7 @@ func merge(list []storage.Change, to base.Position) []storage.Change {
 // items answers askItems. It returns the items after a key as of the version q.to, up to which the histories must be complete. An item
 // that has changed since then is left out, because the history reports that change.
 func (s *Service) items(ctx context.Context, q *query, machines []*kvfsm.Machine) (*answer, error) {
-	if err := s.recent(ctx, q.shards); err != nil {
+	if err := s.waitRecent(ctx, q.shards); err != nil {
 		return nil, err
 	}
 	if s.resolved(machines) < q.to {

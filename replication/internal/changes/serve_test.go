@@ -51,7 +51,7 @@ func TestCut(t *testing.T) {
 		{3, 4, base.Position{Version: 5}}, {5, 5, base.Position{Version: 9}},
 	} {
 		got := answer{changes: slices.Clone(all), reached: base.Position{Version: 9}}
-		if got.cut(bytesOf(all[:want.fit])); len(got.changes) != want.kept || got.reached != want.reached {
+		if got.truncate(bytesOf(all[:want.fit])); len(got.changes) != want.kept || got.reached != want.reached {
 			t.Errorf("%d changes up to %v, want %+v", len(got.changes), got.reached, want)
 		}
 	}

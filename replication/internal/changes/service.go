@@ -62,12 +62,12 @@ type Service struct {
 	tasks   inflight.Tasks // hubs, and the commands that advance clocks
 	reading chan struct{}  // a semaphore for the pages that are being read
 
-	mu      sync.Mutex // protects hubs, watches and left
+	mu      sync.Mutex // protects hubs, watches and endedLag
 	hubs    map[base.GroupID]*hub
 	watches map[*watch]struct{}
-	// left has the lag of the slowest watch that has ended lately, and when it ended. It counts for Stats.Behind, because a client
+	// endedLag has the lag of the slowest watch that has ended lately, and when it ended. It counts for Stats.Behind, because a client
 	// that polls starts a new watch for each page.
-	left struct {
+	endedLag struct {
 		behind time.Duration
 		at     time.Time
 	}
@@ -96,8 +96,8 @@ type Stats struct {
 	Behind  time.Duration // the age of the changes that the slowest watch is reporting
 }
 
-// leftCounts is how long the lag of a watch that has ended still counts for Stats.Behind.
-const leftCounts = 2 * time.Minute
+// endedLagLifetime is how long the lag of a watch that has ended still counts for Stats.Behind.
+const endedLagLifetime = 2 * time.Minute
 
 // Stats returns the current metrics.
 func (s *Service) Stats() Stats {
@@ -105,8 +105,8 @@ func (s *Service) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	stats.Watches = int64(len(s.watches))
-	if time.Since(s.left.at) <= leftCounts {
-		stats.Behind = s.left.behind
+	if time.Since(s.endedLag.at) <= endedLagLifetime {
+		stats.Behind = s.endedLag.behind
 	}
 	for w := range s.watches {
 		if at := base.Version(w.reporting.Load()); at != 0 {
@@ -137,8 +137,8 @@ func (s *Service) leave(w *watch) {
 	if at := base.Version(w.reporting.Load()); at != 0 {
 		behind := s.cfg.Reader.Now().Sub(at.Time())
 		// A smaller lag replaces the recorded one only when that is old: a watch that has caught up says nothing about the others.
-		if since := time.Since(s.left.at); behind >= s.left.behind || since > leftCounts || since > leftCounts/2 && behind > currentInterval {
-			s.left.behind, s.left.at = behind, time.Now()
+		if since := time.Since(s.endedLag.at); behind >= s.endedLag.behind || since > endedLagLifetime || since > endedLagLifetime/2 && behind > currentInterval {
+			s.endedLag.behind, s.endedLag.at = behind, time.Now()
 		}
 	}
 }

@@ -39,7 +39,7 @@ func TestSubscribeInsideATransaction(t *testing.T) {
 	h := &hub{s: s, wide: map[*subscription]struct{}{}, at: base.Position{Version: 5, Key: base.K("b", "")}}
 	s.hubs[1] = h
 	sub := s.subscribe(1, base.All(), 4, make(chan struct{}, 1))
-	h.note(&answer{reached: base.Position{Version: 5}}, time.Time{})
+	h.handleAnswer(&answer{reached: base.Position{Version: 5}}, time.Time{})
 	if first, may := sub.mayHave(4, 5); !may || first > 5 {
 		t.Error("the watch would leave out version 5")
 	}
@@ -62,7 +62,7 @@ func TestTrimmedBehindTheHub(t *testing.T) {
 	if err != nil || len(a.changes) > 0 {
 		t.Fatalf("%+v, %v", a, err)
 	}
-	h.note(a, time.Time{})
+	h.handleAnswer(a, time.Time{})
 	if first, may := sub.mayHave(res.Version-1, res.Version); !may || first > res.Version {
 		t.Error("the watch would leave out what was removed")
 	}
@@ -77,7 +77,7 @@ func TestHubOfSomeShards(t *testing.T) {
 	h := w.client.hubs[g.id]
 	h.shards = h.shards[:len(h.shards)-1]
 	follower := &watch{s: w.client, ctx: t.Context(), Request: Request{Range: base.All()}, wake: make(chan struct{}, 1)}
-	defer follower.leave()
+	defer follower.unsubscribe()
 	if err := follower.begin(); !errors.Is(err, errRegrouped) || w.client.hubs[g.id] != nil {
 		t.Errorf("the watch begins with %v and the hub %p", err, w.client.hubs[g.id])
 	}

@@ -40,7 +40,7 @@ func (s *Service) Watch(ctx context.Context, r Request) iter.Seq2[base.Event, er
 			return
 		}
 		defer s.leave(w)
-		defer w.leave() // deferred, because the body of the caller's loop may panic
+		defer w.unsubscribe() // deferred, because the body of the caller's loop may panic
 		if err := w.run(); err != nil && !w.stopped {
 			yield(w.last(), err)
 		}
@@ -67,11 +67,11 @@ func (noDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
 // watch is one call of Watch.
 type watch struct {
 	Request
-	s       *Service
-	ctx     context.Context
-	yield   func(base.Event, error) bool
-	stopped bool // by the caller, by Limit, or by an error that was yielded
-	told    int  // number of changes reported
+	s        *Service
+	ctx      context.Context
+	yield    func(base.Event, error) bool
+	stopped  bool // by the caller, by Limit, or by an error that was yielded
+	reported int  // number of changes reported
 
 	lanes    []*lane
 	wake     chan struct{}
@@ -91,22 +91,22 @@ var errRegrouped = errors.New("shards moved to another raft group")
 
 // run reports changes until the caller stops, or until an error occurs that retrying does not fix.
 func (w *watch) run() error {
-	if err := w.place(); err != nil {
+	if err := w.setStart(); err != nil {
 		return err
 	}
 	for failures := 0; ; {
 		began := time.Now()
 		err := w.follow()
-		w.leave()
+		w.unsubscribe()
 		switch {
 		case w.stopped:
 			return nil
-		case w.ended() != nil:
-			return w.ended()
+		case w.stopError() != nil:
+			return w.stopError()
 		case errors.Is(err, errRegrouped):
 			continue
 		case errors.Is(err, base.ErrTooOld):
-			if !w.anew() {
+			if !w.restart() {
 				return err
 			}
 			continue
@@ -114,7 +114,7 @@ func (w *watch) run() error {
 			return err
 		case w.failing.IsZero():
 			w.failing = time.Now()
-		case w.s.cfg.CallTimeout != 0 && time.Since(w.failing) >= w.s.patience(): // shards may respond although their disk hangs
+		case w.s.cfg.CallTimeout != 0 && time.Since(w.failing) >= w.s.silenceTimeout(): // shards may respond although their disk hangs
 			return err
 		}
 		if time.Since(began) > maxRetryPause {
@@ -129,8 +129,8 @@ func (w *watch) run() error {
 	}
 }
 
-// ended returns an error if the watch must stop: its context is done, the node was closed, or its disk has failed.
-func (w *watch) ended() error {
+// stopError returns an error if the watch must stop: its context is done, the node was closed, or its disk has failed.
+func (w *watch) stopError() error {
 	switch {
 	case w.ctx.Err() != nil:
 		return base.GivenUp(w.ctx)
@@ -140,8 +140,8 @@ func (w *watch) ended() error {
 	return w.s.cfg.Reader.Store.Usable()
 }
 
-// place validates the request, and sets the starting position of the watch.
-func (w *watch) place() (err error) {
+// setStart validates the request, and sets the starting position of the watch.
+func (w *watch) setStart() (err error) {
 	if w.Previous && !w.s.cfg.UsesFormat(base.Format070) {
 		return base.NotFinalized("a watch with previous values")
 	}
@@ -156,15 +156,15 @@ func (w *watch) place() (err error) {
 	return err
 }
 
-// anew restarts a watch that has missed changes: it sends EventReset, and the existing items follow. It returns false if the watch did
+// restart restarts a watch that has missed changes: it sends EventReset, and the existing items follow. It returns false if the watch did
 // not ask for existing items, and so has to fail instead.
-func (w *watch) anew() bool {
+func (w *watch) restart() bool {
 	w.s.tooOld.Add(1)
 	if !w.Snapshot {
 		return false
 	}
 	w.at, w.complete, w.current = base.WatchCursor{Lineage: w.at.Lineage, Scanning: true}, 0, time.Time{}
-	w.tell(base.Event{Kind: base.EventReset})
+	w.emit(base.Event{Kind: base.EventReset})
 	return true
 }
 
@@ -173,18 +173,18 @@ func transient(err error) bool {
 	return errors.Is(err, base.ErrUnavailable) || errors.Is(err, base.ErrOverloaded) || errors.Is(err, base.ErrClosed) || errors.Is(err, base.ErrRemoved)
 }
 
-// leastSilence is the minimum time that a watch waits for a response from its shards. It exceeds the longest silence of healthy
+// minSilenceTimeout is the minimum time that a watch waits for a response from its shards. It exceeds the longest silence of healthy
 // shards: the watch's own pause, two queries of its hub, and the staleness of their answers.
-const leastSilence = currentInterval + 2*hubWait + freshness + 3*time.Second
+const minSilenceTimeout = currentInterval + 2*hubWait + maxStaleness + 3*time.Second
 
-// patience returns how long a watch with a CallTimeout waits for a response from the shards before it fails.
-func (s *Service) patience() time.Duration {
-	return max(time.Duration(s.cfg.CallTimeout), leastSilence)
+// silenceTimeout returns how long a watch with a CallTimeout waits for a response from the shards before it fails.
+func (s *Service) silenceTimeout() time.Duration {
+	return max(time.Duration(s.cfg.CallTimeout), minSilenceTimeout)
 }
 
 // unreachable reports whether the shards have not answered for too long.
 func (w *watch) unreachable() bool {
-	return w.s.cfg.CallTimeout != 0 && time.Since(w.served) >= w.s.patience()
+	return w.s.cfg.CallTimeout != 0 && time.Since(w.served) >= w.s.silenceTimeout()
 }
 
 // follow reports changes until the watch stops or fails, or the shards are regrouped.
@@ -193,7 +193,7 @@ func (w *watch) follow() error {
 		return err
 	}
 	for !w.stopped {
-		if err := w.ended(); err != nil {
+		if err := w.stopError(); err != nil {
 			return err
 		}
 		if time.Now().After(w.renew) {
@@ -242,20 +242,20 @@ func (w *watch) pass() (idle, caughtUp bool, err error) {
 	switch {
 	case w.stopped:
 	case caughtUp && w.at.Scanning:
-		w.fallBehindFromNow()
+		w.startLagClock()
 		err = w.page()
 	case caughtUp && w.currentDue(fresh):
 		w.current = time.Now()
-		w.fallBehindFromNow()
-		w.tell(base.Event{Kind: base.EventCurrent, Item: base.Item{Version: to}})
+		w.startLagClock()
+		w.emit(base.Event{Kind: base.EventCurrent, Item: base.Item{Version: to}})
 	default:
 		idle = true
 	}
 	return idle, caughtUp, err
 }
 
-// fallBehindFromNow is for a watch that has caught up. It makes the time that the caller spends on the next events count for Stats.Behind.
-func (w *watch) fallBehindFromNow() { w.reporting.Store(uint64(base.VersionAt(w.s.cfg.Reader.Now()))) }
+// startLagClock is for a watch that has caught up. It makes the time that the caller spends on the next events count for Stats.Behind.
+func (w *watch) startLagClock() { w.reporting.Store(uint64(base.VersionAt(w.s.cfg.Reader.Now()))) }
 
 // begin subscribes to the groups of the range. A watch without a cursor starts with the changes that come after the call.
 func (w *watch) begin() error {
@@ -305,7 +305,7 @@ func (w *watch) keep(needs func(*lane) base.Version) (newest base.Version, err e
 	return newest, nil
 }
 
-func (w *watch) leave() {
+func (w *watch) unsubscribe() {
 	for _, l := range w.lanes {
 		l.sub.end()
 	}
@@ -317,14 +317,14 @@ func (w *watch) leave() {
 func (w *watch) horizon() (to base.Version, fresh time.Time, _ error) {
 	for i, l := range w.lanes {
 		st := l.sub.state()
-		if st.over {
+		if st.stopped {
 			return 0, time.Time{}, errRegrouped
 		}
 		if i == 0 || st.seen < to {
 			to = st.seen
 		}
-		if i == 0 || st.fresh.Before(fresh) {
-			fresh = st.fresh
+		if i == 0 || st.freshAsOf.Before(fresh) {
+			fresh = st.freshAsOf
 		}
 	}
 	if fresh.After(w.served) {
@@ -398,8 +398,8 @@ func (w *watch) change(c *storage.Change, more bool) {
 	if c.Previous != nil && c.Previous.Exists() {
 		e.Previous = itemOf(c.Key, c.Previous.Version, c.Previous)
 	}
-	w.told++
-	if w.tell(e); w.told == w.Limit {
+	w.reported++
+	if w.emit(e); w.reported == w.Limit {
 		w.stopped = true
 	}
 }
@@ -422,9 +422,9 @@ func clip(e *base.Event, c *storage.Change, r base.Range) {
 	}
 }
 
-// tell yields an event with the current position as its cursor. If the watch must stop (see ended), it yields the error instead.
-func (w *watch) tell(e base.Event) {
-	if err := w.ended(); err != nil {
+// emit yields an event with the current position as its cursor. If the watch must stop (see stopError), it yields the error instead.
+func (w *watch) emit(e base.Event) {
+	if err := w.stopError(); err != nil {
 		w.stopped = true
 		w.yield(base.Event{}, err)
 		return
@@ -475,7 +475,7 @@ func (w *watch) wait(caughtUp bool) error {
 		return err
 	}
 	if w.unreachable() {
-		return fmt.Errorf("%w: could not determine for %v whether anything has changed", base.ErrUnavailable, w.s.patience())
+		return fmt.Errorf("%w: could not determine for %v whether anything has changed", base.ErrUnavailable, w.s.silenceTimeout())
 	}
 	return nil
 }

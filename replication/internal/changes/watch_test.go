@@ -19,7 +19,7 @@ func watchByHand(t *testing.T, groups int, at base.Version) (*watch, []*hub) {
 	var hubs []*hub
 	for g := range groups {
 		h := &hub{
-			s: s, at: w.at.At, fresh: time.Now(), advancing: true, // so that no command is proposed
+			s: s, at: w.at.At, freshAsOf: time.Now(), advancing: true, // so that no command is proposed
 			wide: map[*subscription]struct{}{}, waiting: map[*subscription]struct{}{},
 		}
 		s.hubs[base.GroupID(g)], hubs = h, append(hubs, h)
@@ -40,8 +40,8 @@ func TestChangeThatBecomesReadyDuringTheLoop(t *testing.T) {
 	v := base.VersionAt(time.Now())
 	w, hubs := watchByHand(t, 2, v)
 	w.current = time.Now()
-	hubs[0].note(changeAt(v+1), time.Now())
-	hubs[1].note(changeAt(v+2), time.Now())
+	hubs[0].handleAnswer(changeAt(v+1), time.Now())
+	hubs[1].handleAnswer(changeAt(v+2), time.Now())
 	<-w.wake
 	to, _, err := w.horizon()
 	if err != nil || to != v+1 {
@@ -52,7 +52,7 @@ func TestChangeThatBecomesReadyDuringTheLoop(t *testing.T) {
 		l.sub.read(to)
 	}
 	w.at.At = base.Position{Version: to}
-	hubs[0].note(&answer{reached: base.Position{Version: v + 3}}, time.Now()) // the loop has stored its cursor
+	hubs[0].handleAnswer(&answer{reached: base.Position{Version: v + 3}}, time.Now()) // the loop has stored its cursor
 	began := time.Now()
 	if err := w.wait(true); err != nil || time.Since(began) > 0 {
 		t.Errorf("the second message was ready, and the watch has slept for %v: %v", time.Since(began), err)
@@ -70,7 +70,7 @@ func TestLongBacklogIsNoSilence(t *testing.T) {
 		t.Fatal(err)
 	}
 	time.Sleep(31 * time.Second) // advance reads, or waits for Service.reading
-	hubs[0].note(changeAt(base.VersionAt(time.Now())), time.Now())
+	hubs[0].handleAnswer(changeAt(base.VersionAt(time.Now())), time.Now())
 	w.complete = hubs[0].at.Version + 1 // so that the watch has to wait
 	if err := w.wait(false); err != nil {
 		t.Errorf("the hub has had an answer in this moment: %v", err)
