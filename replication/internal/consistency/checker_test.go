@@ -107,9 +107,9 @@ func TestReplicaIsSkipped(t *testing.T) {
 		return
 	}
 	for reason, other := range map[error]func() (answer, error){
-		errOld:          func() (answer, error) { return answer{}, base.ErrInvalid },
-		base.ErrCorrupt: func() (answer, error) { return answer{}, base.ErrCorrupt },
-		errMoving:       func() (answer, error) { return answer{position{index: 2}, storage.Digest{Items: 1, Last: "k"}}, nil },
+		errUnsupportedVersion: func() (answer, error) { return answer{}, base.ErrInvalid },
+		base.ErrCorrupt:       func() (answer, error) { return answer{}, base.ErrCorrupt },
+		errMoving:             func() (answer, error) { return answer{position{index: 2}, storage.Digest{Items: 1, Last: "k"}}, nil },
 	} {
 		w := newTrio(t)
 		w.other = other

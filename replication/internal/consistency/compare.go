@@ -20,13 +20,13 @@ const (
 	// maxMisses is after how many consecutive skipped replicas a node is not asked any more. Waiting for it on each of a thousand shards
 	// would take too long.
 	maxMisses = 3
-	// orderedRest is how long Compare pauses after a piece, as a multiple of the time that the piece took.
-	orderedRest = 1
+	// manualPauseFactor is how long Compare pauses after a piece, as a multiple of the time that the piece took.
+	manualPauseFactor = 1
 )
 
 // Compare compares the replicas of all shards. With an error it returns the result so far.
 func (c *Checker) Compare(ctx context.Context) (base.Comparison, error) {
-	r := c.newRun(orderedRest)
+	r := c.newRun(manualPauseFactor)
 	for _, shard := range c.shards {
 		if err := r.compareShard(ctx, shard); err != nil {
 			return r.result, err
@@ -44,9 +44,9 @@ type run struct {
 	result base.Comparison
 }
 
-func (c *Checker) newRun(rest int) *run {
+func (c *Checker) newRun(pauseFactor int) *run {
 	empty := base.Comparison{Differences: []base.Difference{}, Skipped: []base.SkippedReplica{}}
-	return &run{Checker: c, pacer: diskio.NewPacer(rest), misses: map[string][]error{}, result: empty}
+	return &run{Checker: c, pacer: diskio.NewPacer(pauseFactor), misses: map[string][]error{}, result: empty}
 }
 
 // compareShard compares the replicas of a shard, and adds the findings to the result. It starts over if a replica was skipped because
@@ -66,7 +66,7 @@ func (r *run) compareShard(ctx context.Context, shard base.ShardID) error {
 // compareOn compares the replicas of a shard on some nodes. It tells a node of a difference at once, because the rest of the shard may
 // take an hour.
 func (r *run) compareOn(ctx context.Context, shard base.ShardID, holders []string) error {
-	t, told := newTally(shard, holders, &r.result), map[string]verdict{}
+	t, sent := newTally(shard, holders, &r.result), map[string]verdict{}
 	if t.replicas == 0 {
 		return fmt.Errorf("%w: this node does not know the replicas of %s", base.ErrUnavailable, describe([]base.ShardID{shard}))
 	}
@@ -80,17 +80,17 @@ func (r *run) compareOn(ctx context.Context, shard base.ShardID, holders []strin
 		if err := r.comparePiece(ctx, t); err != nil {
 			return err
 		}
-		r.tell(ctx, t, told)
+		r.sendNewVerdicts(ctx, t, sent)
 		r.pacer.Rest(time.Since(began), ctx.Done())
 	}
 	t.finish()
-	r.tell(ctx, t, told)
+	r.sendNewVerdicts(ctx, t, sent)
 	return nil
 }
 
 // comparePiece fetches the digests of the tally's next piece, and adds them to the tally.
 func (r *run) comparePiece(ctx context.Context, t *tally) error {
-	replies, err := r.askPatiently(ctx, t)
+	replies, err := r.askWithRetries(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -110,8 +110,8 @@ func (r *run) comparePiece(ctx context.Context, t *tally) error {
 	return nil
 }
 
-// askPatiently requests the digests of the next piece until all replicas answer, or the attempts are used up.
-func (r *run) askPatiently(ctx context.Context, t *tally) ([]reply, error) {
+// askWithRetries requests the digests of the next piece until all replicas answer, or the attempts are used up.
+func (r *run) askWithRetries(ctx context.Context, t *tally) ([]reply, error) {
 	for attempt := 1; ; attempt++ {
 		replies, err := r.ask(ctx, t.shard, t.nodes, t.next)
 		complete := err == nil
@@ -130,13 +130,13 @@ func (r *run) askPatiently(ctx context.Context, t *tally) ([]reply, error) {
 	}
 }
 
-// tell sends each node its verdict from the tally, unless told shows that it was already sent. It updates told.
-func (r *run) tell(ctx context.Context, t *tally, told map[string]verdict) {
+// sendNewVerdicts sends each node its verdict from the tally, unless told shows that it was already sent. It updates told.
+func (r *run) sendNewVerdicts(ctx context.Context, t *tally, sent map[string]verdict) {
 	for node, v := range t.verdicts {
-		if before, found := told[node]; found && before == v {
+		if before, found := sent[node]; found && before == v {
 			continue
 		}
-		told[node] = v
+		sent[node] = v
 		name := describe([]base.ShardID{t.shard})
 		if v != same {
 			r.cfg.Logger.Error("a replica differs from others", "of", name, "on", node, "outvoted", v == outvoted)

@@ -22,16 +22,16 @@ const (
 	readyTimeout = 3 * time.Second
 	// pieceTimeout bounds the comparison of one piece, and thus how far a replica may lag and still take part.
 	pieceTimeout = 20 * time.Second
-	// runsInterval is how often a node that waits for a marker checks that its replica is still running.
-	runsInterval = 250 * time.Millisecond
+	// replicaCheckInterval is how often a node that waits for a marker checks that its replica is still running.
+	replicaCheckInterval = 250 * time.Millisecond
 )
 
 var (
-	errNotReady  = fmt.Errorf("%w: the node is not responding", base.ErrUnavailable)
-	errLate      = fmt.Errorf("%w: the replica lags behind, or reads too slowly", base.ErrUnavailable)
-	errMoving    = fmt.Errorf("%w: the replica is receiving a snapshot or changing groups", base.ErrUnavailable)
-	errNoReplica = fmt.Errorf("%w: the replica is not running or is waiting for a snapshot", base.ErrUnavailable)
-	errOld       = fmt.Errorf("%w: the node's version does not support replica comparison", base.ErrInvalid)
+	errNotReady           = fmt.Errorf("%w: the node is not responding", base.ErrUnavailable)
+	errLate               = fmt.Errorf("%w: the replica lags behind, or reads too slowly", base.ErrUnavailable)
+	errMoving             = fmt.Errorf("%w: the replica is receiving a snapshot or changing groups", base.ErrUnavailable)
+	errNoReplica          = fmt.Errorf("%w: the replica is not running or is waiting for a snapshot", base.ErrUnavailable)
+	errUnsupportedVersion = fmt.Errorf("%w: the node's version does not support replica comparison", base.ErrInvalid)
 )
 
 // HandleDigest serves a request of the kind transport.Digest. It sends one byte once it expects the marker, and then the answer.
@@ -59,7 +59,7 @@ func (c *Checker) HandleDigest(ctx context.Context, q *transport.Request, send f
 // awaitMarker waits until the replica has applied the marker. It gives up early if the replica is removed, since that replica gets no
 // further entries.
 func (c *Checker) awaitMarker(ctx context.Context, shard base.ShardID, reached <-chan marked) marked {
-	for range pieceTimeout / runsInterval {
+	for range pieceTimeout / replicaCheckInterval {
 		select {
 		case state := <-reached:
 			return state
@@ -67,7 +67,7 @@ func (c *Checker) awaitMarker(ctx context.Context, shard base.ShardID, reached <
 			return marked{err: base.GivenUp(ctx)}
 		case <-c.closed:
 			return marked{err: base.ErrClosed}
-		case <-time.After(runsInterval):
+		case <-time.After(replicaCheckInterval):
 			if !c.cfg.Runs(shard) {
 				return marked{err: errNoReplica}
 			}
@@ -133,7 +133,7 @@ func (c *Checker) askNode(ctx context.Context, node string, request []byte, read
 	})
 	switch {
 	case errors.Is(err, base.ErrInvalid):
-		r.err = errOld
+		r.err = errUnsupportedVersion
 	case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded): // the dial has timed out
 		r.err = errNotReady
 	case err != nil || r.at.index == 0:

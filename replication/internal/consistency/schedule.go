@@ -14,20 +14,20 @@ const (
 	period = 24 * time.Hour
 	// overdueAfter is how long a replica may go without a verdict before its node raises an alert.
 	overdueAfter = 3 * period
-	// lookInterval is how often a node checks for shards that are due.
-	lookInterval = time.Minute
+	// scheduleCheckInterval is how often a node checks for shards that are due.
+	scheduleCheckInterval = time.Minute
 	// repeatAfter is the pause after a comparison that has failed, or found a difference.
 	repeatAfter = 10 * time.Minute
-	// scheduledRest is how long Run pauses after a piece, as a multiple of the time that the piece took. A tenth of a processor still
+	// scheduledPauseFactor is how long Run pauses after a piece, as a multiple of the time that the piece took. A tenth of a processor still
 	// compares about a terabyte in a period.
-	scheduledRest = 9
+	scheduledPauseFactor = 9
 )
 
 // Run compares the shards that are due, until ctx ends.
 func (c *Checker) Run(ctx context.Context) {
 	tried := make([]time.Time, len(c.shards))
-	for backoff.Sleep(ctx, lookInterval) {
-		r := c.newRun(scheduledRest)
+	for backoff.Sleep(ctx, scheduleCheckInterval) {
+		r := c.newRun(scheduledPauseFactor)
 		for i, shard := range c.shards {
 			var err error
 			if holders := c.cfg.Holders(shard); len(holders) == 1 || len(holders) > 1 && !slices.Contains(holders, c.cfg.Node) {
