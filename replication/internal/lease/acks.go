@@ -19,11 +19,12 @@ const (
 	lagLifetime = 10 * time.Second
 	// pauseTime is the lag at which a follower with a lease counts as having paused, as a throttled container does. The average hides
 	// such pauses, because the writes that wait form only a few entries. From its second pause on, a follower gets no lease for a period
-	// that doubles from minPenalty to maxPenalty. One pause is forgiven for every forgivingEntries entries that it acknowledges in time.
+	// that doubles from minPenalty to maxPenalty. One pause is forgiven whenever it has acknowledged entriesToForgivePause entries
+	// in time.
 	pauseTime              = 3 * maxLag
 	minPenalty, maxPenalty = 250 * time.Millisecond, 32 * time.Second
 	maxPauses              = 9 // the number of pauses at which the penalty reaches maxPenalty
-	forgivingEntries       = 500
+	entriesToForgivePause  = 500
 	// maxFollowers bounds the followers that are tracked in a term. A group never has that many at once, so the others have left it.
 	maxFollowers = 16
 )
@@ -62,7 +63,7 @@ func (f *follower) isSlow(now time.Time) bool {
 func (f *follower) notePause(lag time.Duration, now time.Time) {
 	if lag < pauseTime {
 		f.timely++
-		if f.timely == forgivingEntries {
+		if f.timely == entriesToForgivePause {
 			f.pauses, f.timely = max(f.pauses-1, 0), 0
 		}
 		return
