@@ -46,8 +46,8 @@ func newClaim(txn *logentry.Txn) *claim {
 	return c
 }
 
-// hinders reports whether a transaction writes a claimed key.
-func (c *claim) hinders(txn *logentry.Txn) bool {
+// blocks reports whether a transaction writes a claimed key.
+func (c *claim) blocks(txn *logentry.Txn) bool {
 	claimed := func(w base.Write) bool {
 		_, read := c.keys[w.Key]
 		return read || slices.ContainsFunc(c.ranges, func(r base.Range) bool { return r.Contains(w.Key) })
@@ -103,7 +103,7 @@ func (l *Log) Claim(ctx context.Context, txn *logentry.Txn) *inflight.Claim {
 	if !added {
 		return nil
 	}
-	err := l.await(ctx, before, func(other *claim) bool { return other.hinders(txn) || c.hinders(other.txn) })
+	err := l.await(ctx, before, func(other *claim) bool { return other.blocks(txn) || c.blocks(other.txn) })
 	if err != nil || l.Propose(ctx, &logentry.Txn{}) != nil { // the empty transaction waits for the writes that were queued before the claim
 		l.claims.release(c)
 		return nil
@@ -117,7 +117,7 @@ func (l *Log) awaitClaims(ctx context.Context, txn *logentry.Txn) error {
 	if len(all) == 0 || txn.Unclaim != nil {
 		return nil
 	}
-	return l.await(ctx, all, func(c *claim) bool { return c.hinders(txn) })
+	return l.await(ctx, all, func(c *claim) bool { return c.blocks(txn) })
 }
 
 // await waits until the claims for which inTheWay is true are released or have expired.
