@@ -9,7 +9,7 @@
 //   - The version of an applied command is max(clock+1, timestamp), and becomes the new clock. So the versions of a group
 //     increase strictly, regardless of the proposers' clocks.
 //   - A command changes nothing unless all of its checks hold.
-//   - An unconditional put without an expiry reads nothing.
+//   - An unconditional put without an expiry reads nothing, unless a watch asks for the previous record.
 //
 // One goroutine at a time applies commands to a GroupMachine. Other goroutines may read its
 // counters, its locks and its visible index meanwhile.
