@@ -249,7 +249,7 @@ func readSums(r *wire.Reader, res *Result) {
 	for range r.Count(base.HardMaxBatchOps, 9) {
 		s := Sum{End: SumEnd(r.Byte()), Number: int64(r.Uint64())}
 		if s.End > lastSumEnd {
-			r.Fail("unknown end %d of an add", s.End)
+			r.Fail("unknown outcome %d of an add", s.End)
 		}
 		res.Sums = append(res.Sums, s)
 	}

@@ -101,7 +101,7 @@ func decodeEntry(key, value []byte, index uint64, e *raftpb.Entry) error {
 		return err
 	}
 	if e.Index != index {
-		return fmt.Errorf("%w: raft log: record %x is of entry %d", base.ErrCorrupt, key, e.Index)
+		return fmt.Errorf("%w: raft log: record %x holds entry %d, which does not match its key", base.ErrCorrupt, key, e.Index)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func (m *markRecord) MarshalTo(buf []byte) (int, error) {
 // Unmarshal implements raftpb.Unmarshaler.
 func (m *markRecord) Unmarshal(buf []byte) error {
 	if len(buf) != markBytes {
-		return errors.New("a mark has a wrong length")
+		return errors.New("the log mark has the wrong length")
 	}
 	*m = markRecord(binary.BigEndian.Uint64(buf))
 	return nil

@@ -99,7 +99,7 @@ func appliesInOrder(t *testing.T, f *Fixture) {
 		}
 	}
 	if got := f.NewestVersion(); got < last {
-		t.Errorf("ordered %d, a visible write has %d", got, last)
+		t.Errorf("NewestVersion is %d, but a visible write has version %d", got, last)
 	}
 	if err := f.WaitDurable(context.Background(), 0, last); err != nil {
 		t.Errorf("settle: %v", err)
