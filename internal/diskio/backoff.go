@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// compactionPatience is how long a compaction waits for disk space, which another compaction may be about to free.
-	compactionPatience = 5 * time.Second
+	// compactionSpaceTimeout is how long a compaction waits for disk space, which another compaction may be about to free.
+	compactionSpaceTimeout = 5 * time.Second
 	// The pause after an aborted compaction is at least minCompactionPause, so that deletes get through between two attempts.
 	// It grows up to maxCompactionPause, to limit useless I/O on a disk that stays full.
 	minCompactionPause, maxCompactionPause = 5 * time.Second, 10 * time.Minute
@@ -25,20 +25,20 @@ type CompactionBackoff struct {
 	// Failures is notified when a compaction is aborted.
 	Failures base.Notifier
 
-	mu     sync.Mutex // protects the fields below; acquired while the engine holds its own locks
-	gaveUp time.Time
-	pause  time.Duration // how long after the last abort no compaction may start; 0 for no pause
+	mu        sync.Mutex // protects the fields below; acquired while the engine holds its own locks
+	abortedAt time.Time
+	pause     time.Duration // how long after the last abort no compaction may start; 0 for no pause
 }
 
-// giveUp records that a compaction was aborted for lack of space, and lengthens the pause.
-func (b *CompactionBackoff) giveUp() {
+// noteAbort records that a compaction was aborted for lack of space, and lengthens the pause.
+func (b *CompactionBackoff) noteAbort() {
 	if b == nil {
 		return
 	}
 	defer b.Failures.Notify()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.gaveUp, b.pause = time.Now(), max(backoff.Delay(b.pause, maxCompactionPause, 1), minCompactionPause)
+	b.abortedAt, b.pause = time.Now(), max(backoff.Delay(b.pause, maxCompactionPause, 1), minCompactionPause)
 }
 
 // Holds reports whether compactions are paused, so that none may start.
@@ -48,7 +48,7 @@ func (b *CompactionBackoff) Holds() bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	since := time.Since(b.gaveUp)
+	since := time.Since(b.abortedAt)
 	if since >= minCompactionPause && !b.Full() {
 		b.pause = 0
 	}
@@ -60,16 +60,16 @@ func (b *CompactionBackoff) Holds() bool {
 func (b *CompactionBackoff) Outwait(done <-chan struct{}) bool {
 	if b.Holds() && !b.Full() {
 		b.mu.Lock()
-		left := minCompactionPause - time.Since(b.gaveUp)
+		left := minCompactionPause - time.Since(b.abortedAt)
 		b.mu.Unlock()
 		Pause(left, done, nil)
 	}
 	return !b.Holds()
 }
 
-// limit wraps op, a compaction's disk operation that the Guard retries, so that it waits only a limited time for space. After
+// limitWait wraps op, a compaction's disk operation that the Guard retries, so that it waits only a limited time for space. After
 // that time the wrapper stores the error in *full and returns nil, so that the Guard does not fence the store.
-func (b *CompactionBackoff) limit(op func() error, full *error) func() error {
+func (b *CompactionBackoff) limitWait(op func() error, full *error) func() error {
 	if b == nil {
 		return op
 	}
@@ -80,8 +80,8 @@ func (b *CompactionBackoff) limit(op func() error, full *error) func() error {
 		case !IsNoSpace(err):
 		case began.IsZero():
 			began = time.Now()
-		case time.Since(began) >= compactionPatience:
-			b.giveUp()
+		case time.Since(began) >= compactionSpaceTimeout:
+			b.noteAbort()
 			*full, err = err, nil
 		}
 		return err

@@ -90,20 +90,20 @@ func (s *compactionScheduler) grant() {
 	s.granting.Lock()
 	defer s.granting.Unlock()
 	for {
-		refusals, ok := s.take()
+		refusals, ok := s.reserveSlot()
 		if !ok {
 			return
 		}
 		waiting, _ := s.db.GetWaitingCompaction()
 		if !waiting || !s.db.Schedule(s) {
-			s.giveBack(refusals, waiting)
+			s.releaseSlot(refusals, waiting)
 			return
 		}
 	}
 }
 
-// take reserves a slot in running if a compaction may be waiting and may start. It returns the current count of refusals.
-func (s *compactionScheduler) take() (refusals int, ok bool) {
+// reserveSlot reserves a slot in running if a compaction may be waiting and may start. It returns the current count of refusals.
+func (s *compactionScheduler) reserveSlot() (refusals int, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended() || s.refusals == s.settled {
@@ -117,8 +117,8 @@ func (s *compactionScheduler) take() (refusals int, ok bool) {
 	return s.refusals, true
 }
 
-// giveBack releases the slot that take reserved. refusals is the result of take, and waiting is whether a compaction still waits.
-func (s *compactionScheduler) giveBack(refusals int, waiting bool) {
+// releaseSlot releases a slot. refusals is the result of reserveSlot, and waiting is whether a compaction still waits.
+func (s *compactionScheduler) releaseSlot(refusals int, waiting bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running--

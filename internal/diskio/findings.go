@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// repairMemory is how long a repair stays reported. An operator must still fix its cause, such as a job that removes old files.
-const repairMemory = time.Hour
+// repairReportPeriod is how long a repair stays reported. An operator must still fix its cause, such as a job that removes old files.
+const repairReportPeriod = time.Hour
 
 // Finding describes a faulty file that the scrubber (Patrol) cannot repair. The zero Finding means that there is no fault.
 type Finding struct {
@@ -67,7 +67,7 @@ func (f *Findings) noteRepair(path string) {
 func (f *Findings) Repaired() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if time.Since(f.repairedAt) > repairMemory {
+	if time.Since(f.repairedAt) > repairReportPeriod {
 		return ""
 	}
 	return f.repaired

@@ -29,13 +29,13 @@ type Guard struct {
 	GuardConfig
 	syncs Syncs
 	// retries is whether failed operations are retried. It is false while the store is opening or closing.
-	retries atomic.Bool
-	closing context.Context // canceled by Release
-	release context.CancelFunc
-	budget  atomic.Int64 // bytes that may be written before OnWait is called
-	waiting atomic.Int32 // writes that are being retried
-	reason  atomic.Pointer[error]
-	memory  sync.Pool // of *[unsyncedPartBytes]byte, the buffers of Unsynced
+	retries         atomic.Bool
+	closing         context.Context // canceled by Release
+	release         context.CancelFunc
+	budget          atomic.Int64 // bytes that may be written before OnWait is called
+	waiting         atomic.Int32 // writes that are being retried
+	reason          atomic.Pointer[error]
+	unsyncedBuffers sync.Pool // of *[unsyncedPartBytes]byte, the buffers of Unsynced
 }
 
 // NewGuard returns a Guard that does not retry yet.
@@ -84,15 +84,15 @@ func (g *Guard) Write(op, name string, fn func() error) bool {
 	if g.Fence.Down() {
 		return false
 	}
-	return g.check(op, name, g.persist(fn(), fn))
+	return g.check(op, name, g.retryTransient(fn(), fn))
 }
 
-// persist retries fn, whose first attempt returned err, for as long as its error is transient. It returns the last error.
-func (g *Guard) persist(err error, fn func() error) error {
+// retryTransient retries fn, whose first attempt returned err, for as long as its error is transient. It returns the last error.
+func (g *Guard) retryTransient(err error, fn func() error) error {
 	for IsNoSpace(err) && g.Relieve(g.WaitForSpace && g.retries.Load()) {
 		err = fn()
 	}
-	if err != nil && g.passes(err) && g.retries.Load() {
+	if err != nil && g.shouldRetry(err) && g.retries.Load() {
 		err = g.retryWrite(err, fn)
 	}
 	return err
@@ -121,7 +121,7 @@ func (g *Guard) Sync(name string, fn, rewrite func() error) bool {
 	}
 	err := g.syncs.Sync(name, fn)
 	if IsNoSpace(err) && rewrite != nil {
-		err = g.persist(err, func() error {
+		err = g.retryTransient(err, func() error {
 			if err := rewrite(); err != nil {
 				return err
 			}
@@ -140,8 +140,10 @@ func (g *Guard) Read(fn func() error) error {
 	return err
 }
 
-// passes reports whether a write that failed with err should be retried.
-func (g *Guard) passes(err error) bool { return IsExhausted(err) || g.WaitForSpace && IsNoSpace(err) }
+// shouldRetry reports whether a write that failed with err should be retried.
+func (g *Guard) shouldRetry(err error) bool {
+	return IsExhausted(err) || g.WaitForSpace && IsNoSpace(err)
+}
 
 // retryWrite retries a write that has failed with err, and makes the wait visible to Waiting.
 func (g *Guard) retryWrite(err error, fn func() error) error {
@@ -151,7 +153,7 @@ func (g *Guard) retryWrite(err error, fn func() error) error {
 	}
 	g.reason.Store(&err)
 	g.waiting.Add(1)
-	err = g.retry(fn, g.passes, g.WriteTimeout, note)
+	err = g.retry(fn, g.shouldRetry, g.WriteTimeout, note)
 	g.waiting.Add(-1)
 	g.OnWait()
 	return err

@@ -45,7 +45,7 @@ func (f *guardFile) afterFailure() error {
 // Write implements vfs.File.
 func (f *guardFile) Write(p []byte) (int, error) {
 	if f.table {
-		return f.collect(p)
+		return f.writeBuffered(p)
 	}
 	f.manifest.Add(p)
 	f.log.Add(p)
@@ -65,8 +65,8 @@ func (f *guardFile) WriteAt(p []byte, off int64) (int, error) {
 	return f.write(p, func(done int) (int, error) { return f.File.WriteAt(p[done:], off+int64(done)) })
 }
 
-// write writes p through the Guard. It calls rest to write p[done:], so that a retry continues after a partial write.
-func (f *guardFile) write(p []byte, rest func(done int) (int, error)) (int, error) {
+// write writes p through the Guard. It calls writeFrom to write p[done:], so that a retry continues after a partial write.
+func (f *guardFile) write(p []byte, writeFrom func(done int) (int, error)) (int, error) {
 	if f.compaction && f.g.closing.Err() != nil {
 		return 0, fmt.Errorf("%w: compaction", base.ErrClosed) // abort, so that closing the store need not wait for the compaction
 	}
@@ -74,8 +74,8 @@ func (f *guardFile) write(p []byte, rest func(done int) (int, error)) (int, erro
 		return 0, f.abandoned
 	}
 	done := 0
-	ok := f.g.Write("write", f.name, f.backoff.limit(func() error {
-		n, err := f.g.syncs.Write(func() (int, error) { return rest(done) })
+	ok := f.g.Write("write", f.name, f.backoff.limitWait(func() error {
+		n, err := f.g.syncs.Write(func() (int, error) { return writeFrom(done) })
 		done += n
 		f.g.spend(n)
 		return err
@@ -138,7 +138,7 @@ func (f *guardFile) syncTable(fn func() error) (full error) {
 		return f.afterFailure()
 	}
 	if full != nil { // pause here, because the engine retries a failed flush at once
-		f.backoff.giveUp()
+		f.backoff.noteAbort()
 		Pause(f.g.SpaceInterval, f.g.closing.Done(), f.g.Fence.Tripped())
 	}
 	return full

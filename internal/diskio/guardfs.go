@@ -69,7 +69,7 @@ func (g *GuardFS) open(op, name string, category vfs.DiskWriteCategory, fn func(
 	g.CheckMoved()
 	var f vfs.File
 	var full error
-	if g.Write(op, name, g.backoffOf(category).limit(func() (err error) { f, err = fn(); return err }, &full)) {
+	if g.Write(op, name, g.backoffOf(category).limitWait(func() (err error) { f, err = fn(); return err }, &full)) {
 		if full != nil {
 			return nil, full
 		}

@@ -16,8 +16,8 @@ const (
 	hugePage = 2 << 20
 	// minHugeMemTable is the smallest memtable size for which huge pages are worthwhile.
 	minHugeMemTable = 8 << 20
-	// looksPerMemTable is how many times the address of the newest value is sampled while one memtable fills.
-	looksPerMemTable = 256
+	// samplesPerMemTable is how many times the address of the newest value is sampled while one memtable fills.
+	samplesPerMemTable = 256
 	// arenaPerWritten is an upper bound on the memtable memory used per written byte. Small entries take several times their
 	// size.
 	arenaPerWritten = 8
@@ -37,11 +37,11 @@ type HugePages struct {
 	written atomic.Int64
 	next    atomic.Int64 // the value of written at which to take the next sample
 
-	mu          sync.Mutex // protects the fields below
-	seen, began int64      // the values of written at the last sample, and when the newest memtable was detected
-	first, last uintptr    // the lowest and highest address sampled in the newest memtable
-	former      uintptr    // the lowest address sampled in the previous memtable
-	least       uintptr    // a lower bound on the size of the newest memtable
+	mu            sync.Mutex // protects the fields below
+	seen, began   int64      // the values of written at the last sample, and when the newest memtable was detected
+	first, last   uintptr    // the lowest and highest address sampled in the newest memtable
+	previousFirst uintptr    // the lowest address sampled in the previous memtable
+	minSize       uintptr    // a lower bound on the size of the newest memtable
 }
 
 // Watch attaches h to an engine that was just opened.
@@ -61,19 +61,19 @@ func (h *HugePages) Wrote(b *pebble.Batch) {
 		return
 	}
 	defer h.mu.Unlock()
-	if at := placeOf(h.db, b); at != 0 && written > h.seen {
-		if start, end := h.found(at, written); start < end {
+	if at := valueAddress(h.db, b); at != 0 && written > h.seen {
+		if start, end := h.noteAddress(at, written); start < end {
 			// The error is ignored, because the memtable also works without huge pages.
 			_, _, _ = syscall.Syscall(syscall.SYS_MADVISE, start, end-start, syscall.MADV_HUGEPAGE)
 		}
-		h.next.Store(written + int64(h.size)/looksPerMemTable)
+		h.next.Store(written + int64(h.size)/samplesPerMemTable)
 	}
 }
 
-// found records at, the address of the newest value. If the address is in a new memtable, found returns the memory range that
+// noteAddress records at, the address of the newest value. If the address is in a new memtable, it returns the memory range that
 // should get huge pages, and otherwise an empty range. It estimates the size of the new memtable from two rules of the engine: a
 // memtable is never smaller than its predecessor, and a full one is followed by one of twice the size, up to the configured size.
-func (h *HugePages) found(at uintptr, written int64) (start, end uintptr) {
+func (h *HugePages) noteAddress(at uintptr, written int64) (start, end uintptr) {
 	taken := arenaPerWritten * uintptr(written-h.seen) // the most memory that can have been used since the last sample
 	since := uintptr(written - h.began)
 	h.seen = written
@@ -81,23 +81,23 @@ func (h *HugePages) found(at uintptr, written int64) (start, end uintptr) {
 		h.first, h.last = min(h.first, at), max(h.last, at)
 		return 0, 0
 	}
-	if h.former <= at && at < h.former+h.size && since < h.size/lateShare {
+	if h.previousFirst <= at && at < h.previousFirst+h.size && since < h.size/lateShare {
 		return 0, 0 // a late write to the previous memtable
 	}
 	filled := min(h.last-h.first, arenaPerWritten*since)
 	if full := uintptr(1) << bits.Len64(uint64(filled)); filled >= full-full/16 {
 		filled = min(2*full, h.size)
 	}
-	h.least = max(h.least, filled)
-	h.former, h.first, h.last, h.began = h.first, at, at, written
-	if h.least < minHugeMemTable || h.least <= taken {
+	h.minSize = max(h.minSize, filled)
+	h.previousFirst, h.first, h.last, h.began = h.first, at, at, written
+	if h.minSize < minHugeMemTable || h.minSize <= taken {
 		return 0, 0
 	}
-	return (at + hugePage - 1) &^ (hugePage - 1), (at + h.least - taken) &^ (hugePage - 1)
+	return (at + hugePage - 1) &^ (hugePage - 1), (at + h.minSize - taken) &^ (hugePage - 1)
 }
 
-// placeOf returns the address at which the engine has stored the first value of a batch, or 0 if it is unknown.
-func placeOf(db *pebble.DB, b *pebble.Batch) uintptr {
+// valueAddress returns the address at which the engine has stored the first value of a batch, or 0 if it is unknown.
+func valueAddress(db *pebble.DB, b *pebble.Batch) uintptr {
 	r := b.Reader()
 	kind, key, _, ok, err := r.Next()
 	if !ok || err != nil || kind != pebble.InternalKeyKindSet {

@@ -61,14 +61,14 @@ func TestHugePagesStayInTheMemTable(t *testing.T) {
 		arena -= bytes
 		for at := arena; at < arena+bytes; at += 2 * valueBytes {
 			written += valueBytes
-			if written < h.seen+size/looksPerMemTable {
+			if written < h.seen+size/samplesPerMemTable {
 				continue
 			}
 			place := at
 			if at < arena+bytes/32 && late != 0 {
 				place = late // of the memtable before
 			}
-			start, end := h.found(place, written)
+			start, end := h.noteAddress(place, written)
 			if start < end {
 				advised += end - start
 				if start < arena || end > arena+bytes {

@@ -20,14 +20,14 @@ type Kept struct {
 
 // keptFile is a small file that has a second copy on disk (see ReplaceTwice).
 type keptFile struct {
-	fsys vfs.FS
-	path string
-	turn chan struct{}          // a semaphore, held while the file is being written
-	data atomic.Pointer[[]byte] // the expected contents; nil during a write and after a failed write
+	fsys      vfs.FS
+	path      string
+	writeLock chan struct{}          // a semaphore, held while the file is being written
+	data      atomic.Pointer[[]byte] // the expected contents; nil during a write and after a failed write
 }
 
 func newKeptFile(fsys vfs.FS, path string) *keptFile {
-	return &keptFile{fsys: fsys, path: path, turn: make(chan struct{}, 1)}
+	return &keptFile{fsys: fsys, path: path, writeLock: make(chan struct{}, 1)}
 }
 
 // Keep remembers the contents of a file that was just read, unless the file is known already.
@@ -41,8 +41,8 @@ func (k *Kept) Keep(fsys vfs.FS, path string, data []byte) {
 func (k *Kept) Replace(fsys vfs.FS, path string, data []byte) error {
 	known, _ := k.files.LoadOrStore(path, newKeptFile(fsys, path))
 	f := known.(*keptFile)
-	f.turn <- struct{}{}
-	defer func() { <-f.turn }()
+	f.writeLock <- struct{}{}
+	defer func() { <-f.writeLock }()
 	f.data.Store(nil)
 	err := ReplaceTwice(fsys, path, data)
 	if err == nil {
@@ -59,7 +59,7 @@ func (k *Kept) Mend(report func(path string, err error)) {
 		if data == nil || !f.differs("", *data) && !f.differs(CopySuffix, *data) {
 			continue
 		}
-		f.turn <- struct{}{}
+		f.writeLock <- struct{}{}
 		if f.data.Load() == data { // otherwise a concurrent Replace caused the difference
 			err := MakeDir(f.fsys, f.fsys.PathDir(f.path))
 			if err == nil {
@@ -67,7 +67,7 @@ func (k *Kept) Mend(report func(path string, err error)) {
 			}
 			report(f.path, err)
 		}
-		<-f.turn
+		<-f.writeLock
 	}
 }
 

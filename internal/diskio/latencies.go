@@ -9,21 +9,21 @@ import (
 
 // latencyWindow is a histogram of the latencies in the current and the previous period. The zero value is ready for use.
 type latencyWindow struct {
-	counts [2][base.LatencyBuckets]atomic.Int64
-	now    atomic.Int32 // the index in counts of the current period
+	counts  [2][base.LatencyBuckets]atomic.Int64
+	current atomic.Int32 // the index in counts of the current period
 }
 
 func (l *latencyWindow) observe(took time.Duration) {
-	l.counts[l.now.Load()][base.LatencyBucket(took)].Add(1)
+	l.counts[l.current.Load()][base.LatencyBucket(took)].Add(1)
 }
 
 // rotate starts a new period, and discards the samples of the oldest one.
 func (l *latencyWindow) rotate() {
-	next := 1 - l.now.Load()
+	next := 1 - l.current.Load()
 	for i := range l.counts[next] {
 		l.counts[next][i].Store(0)
 	}
-	l.now.Store(next)
+	l.current.Store(next)
 }
 
 // p99 returns the 99th percentile, overestimated by at most a quarter, or 0 if there are no samples.

@@ -112,21 +112,21 @@ func RemoveOldLogs(fsys vfs.FS, dir string) {
 
 // logScan is the state of the check of one log.
 type logScan struct {
-	number [4]byte // the log's number, as encoded in its chunk headers
-	bad    int64   // the first invalid offset, or -1 if none was found yet
-	first  bool    // whether a valid chunk was seen after the invalid offset
-	mark   uint64  // the highest mark among those chunks
-	rises  int     // how often the mark has increased among those chunks
+	number    [4]byte // the log's number, as encoded in its chunk headers
+	invalidAt int64   // the first invalid offset, or -1 if none was found yet
+	sawChunk  bool    // whether a valid chunk was seen after the invalid offset
+	mark      uint64  // the highest mark among those chunks
+	rises     int     // how often the mark has increased among those chunks
 }
 
 func checkLog(r io.Reader, number uint32) error {
-	s := logScan{bad: -1}
+	s := logScan{invalidAt: -1}
 	binary.LittleEndian.PutUint32(s.number[:], number)
 	buf := make([]byte, LogBlockBytes)
 	for at := int64(0); ; at += LogBlockBytes {
 		n, err := io.ReadFull(r, buf)
 		if n > 0 && s.block(buf[:n], at) {
-			return fmt.Errorf("%w: previously written data at offset %d is corrupt", base.ErrCorrupt, s.bad)
+			return fmt.Errorf("%w: previously written data at offset %d is corrupt", base.ErrCorrupt, s.invalidAt)
 		}
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
@@ -142,15 +142,15 @@ func (s *logScan) block(buf []byte, at int64) (corrupt bool) {
 	for i := 0; len(buf)-i >= logMinHeader; {
 		n, valid := s.chunk(buf[i:])
 		switch {
-		case valid && s.bad >= 0 && s.proves(binary.LittleEndian.Uint64(buf[i+11:])):
+		case valid && s.invalidAt >= 0 && s.proves(binary.LittleEndian.Uint64(buf[i+11:])):
 			return true
 		case valid:
 			i += n
 			continue
 		case len(buf)-i < logHeaderBytes && len(bytes.Trim(buf[i:], "\x00")) == 0:
 			return false // padding
-		case s.bad < 0:
-			s.bad = at + int64(i)
+		case s.invalidAt < 0:
+			s.invalidAt = at + int64(i)
 		}
 		next := s.nextChunk(buf[i+1:])
 		if next < 0 {
@@ -183,13 +183,13 @@ func (s *logScan) nextChunk(buf []byte) int {
 // proves records the mark of a valid chunk after the invalid offset, and reports whether the marks so far prove corruption.
 func (s *logScan) proves(mark uint64) bool {
 	switch {
-	case !s.first:
-		s.first, s.mark = true, mark
+	case !s.sawChunk:
+		s.sawChunk, s.mark = true, mark
 	case mark > s.mark:
 		s.mark = mark
 		s.rises++
 	}
-	return mark > uint64(s.bad) || s.rises >= 2
+	return mark > uint64(s.invalidAt) || s.rises >= 2
 }
 
 var logTable = crc32.MakeTable(crc32.Castagnoli)

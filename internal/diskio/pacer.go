@@ -19,8 +19,8 @@ type Pacer struct {
 }
 
 const (
-	// maxRest limits a single pause, because a peer may be waiting for data, and closes connections that stay idle.
-	maxRest = time.Second
+	// maxPause limits a single pause, because a peer may be waiting for data, and closes connections that stay idle.
+	maxPause = time.Second
 	// pieceBytes is how many bytes of a stream are processed between two pauses.
 	pieceBytes = 1 << 20
 )
@@ -49,9 +49,9 @@ func (p *Pacer) reserve(took time.Duration, now time.Time) time.Duration {
 	if p.free.Before(now) {
 		p.free = now
 	}
-	rest := min(p.free.Add(took*time.Duration(p.multiple.Load())).Sub(now), maxRest)
-	p.free = now.Add(rest)
-	return rest
+	pause := min(p.free.Add(took*time.Duration(p.multiple.Load())).Sub(now), maxPause)
+	p.free = now.Add(pause)
+	return pause
 }
 
 // Reader returns a throttled reader. The working time includes both the reads from r and the caller's time between them.

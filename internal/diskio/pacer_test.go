@@ -29,7 +29,7 @@ func TestPacerRestsForAll(t *testing.T) {
 		}
 		began = time.Now()
 		p.Rest(time.Hour, nil)
-		if took := time.Since(began); took != maxRest {
+		if took := time.Since(began); took != maxPause {
 			t.Errorf("rested for %v after an hour", took)
 		}
 		stop := make(chan struct{})

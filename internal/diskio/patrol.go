@@ -19,8 +19,8 @@ import (
 const (
 	// sealInterval is how far the seal may lag behind the log. patrolInterval is the pause between two rounds of file checks.
 	sealInterval, patrolInterval = time.Second, time.Minute
-	// manifestBytesPerLook limits how much of the manifest is read per round, on average. A manifest can grow to 128 MiB.
-	manifestBytesPerLook = 4 << 20
+	// manifestBytesPerRound limits how much of the manifest is read per round, on average. A manifest can grow to 128 MiB.
+	manifestBytesPerRound = 4 << 20
 )
 
 // Patrol is the scrubber of a running engine: it checks that the files on disk would be sufficient for the next start. The
@@ -37,12 +37,12 @@ type Patrol struct {
 func (p *Patrol) Run(ctx context.Context) {
 	var loops sync.WaitGroup // separate goroutines, because a flush or the read of a large file is slow
 	defer loops.Wait()
-	loops.Go(func() { p.keepLog(ctx) })
+	loops.Go(func() { p.watchLog(ctx) })
 	loops.Go(func() { p.scrub(ctx) })
-	for looks := uint64(0); p.pause(ctx, patrolInterval); looks++ {
-		p.report("files", cmp.Or(p.lostMarker(), p.lostTable()))
-		p.checkManifest(looks)
-		p.mendSmallFiles()
+	for round := uint64(0); p.pause(ctx, patrolInterval); round++ {
+		p.report("files", cmp.Or(p.checkMarkersExist(), p.checkTableSizes()))
+		p.checkManifest(round)
+		p.repairSmallFiles()
 	}
 }
 
@@ -70,9 +70,9 @@ func (p *Patrol) noteRepair(path string) {
 	p.Findings.noteRepair(path)
 }
 
-// keepLog records the growing log in the seal. If the log is missing or corrupt, it flushes the memtables, which still hold all
+// watchLog records the growing log in the seal. If the log is missing or corrupt, it flushes the memtables, which still hold all
 // of the log's writes. The flush also starts a new log.
-func (p *Patrol) keepLog(ctx context.Context) {
+func (p *Patrol) watchLog(ctx context.Context) {
 	var sealed sealRecord
 	for read := time.Now(); p.FS.Seal.coversLogs && p.pause(ctx, sealInterval); {
 		_, log := p.FS.Seal.latest()
@@ -132,12 +132,12 @@ func findingOf(path string, err error) Finding {
 }
 
 // checkManifest compares the manifest with the seal. It reads a large manifest only in some rounds.
-func (p *Patrol) checkManifest(looks uint64) {
+func (p *Patrol) checkManifest(round uint64) {
 	manifest, _ := p.FS.Seal.latest()
 	name := manifestName(manifest.file)
 	found := p.checkSize(name, manifest.size)
 	if found.Path == "" {
-		if looks%(1+manifest.size/manifestBytesPerLook) != 0 {
+		if round%(1+manifest.size/manifestBytesPerRound) != 0 {
 			return
 		}
 		found = p.checkContents(name, manifest)
@@ -147,9 +147,9 @@ func (p *Patrol) checkManifest(looks uint64) {
 	}
 }
 
-// lostMarker returns a finding if one of the engine's markers is missing. It lists the directory twice, because a single
+// checkMarkersExist returns a finding if one of the engine's markers is missing. It lists the directory twice, because a single
 // listing can miss a marker that is being replaced.
-func (p *Patrol) lostMarker() Finding {
+func (p *Patrol) checkMarkersExist() Finding {
 	for _, marker := range []string{MarkerPrefix + "manifest.", MarkerPrefix + "format-version."} {
 		lacks := func() bool {
 			names, err := p.FS.FS.List(p.path(""))
@@ -162,8 +162,8 @@ func (p *Patrol) lostMarker() Finding {
 	return Finding{}
 }
 
-// lostTable returns a finding for a data file that is missing or truncated, and that the engine still uses after the check.
-func (p *Patrol) lostTable() Finding {
+// checkTableSizes returns a finding for a data file that is missing or truncated, and that the engine still uses after the check.
+func (p *Patrol) checkTableSizes() Finding {
 	for _, table := range Tables(p.DB) {
 		if table.Partial {
 			table.Bytes = 1
@@ -180,8 +180,8 @@ func (p *Patrol) needs(table Table) bool {
 	return slices.ContainsFunc(Tables(p.DB), func(t Table) bool { return t.Name == table.Name })
 }
 
-// mendSmallFiles rewrites the files in p.Kept that are missing or corrupt.
-func (p *Patrol) mendSmallFiles() {
+// repairSmallFiles rewrites the files in p.Kept that are missing or corrupt.
+func (p *Patrol) repairSmallFiles() {
 	var found Finding
 	for _, kept := range p.Kept {
 		kept.Mend(func(path string, err error) {

@@ -26,29 +26,29 @@ type Syncs struct {
 	// time during which some writes were briefly delayed for that reason.
 	Stalled, Slowed base.BusyTime
 
-	epoch   atomic.Pointer[time.Time]
-	running atomic.Int64 // when a running sync started, encoded by markOf; 0 if none is running
-	writing atomic.Int64 // the same for a write, which can hang too
-	ended   atomic.Int64 // when the latest sync finished, encoded by markOf
-	took    latencyWindow
+	epoch     atomic.Pointer[time.Time]
+	running   atomic.Int64 // when a running sync started, encoded by timestamp; 0 if none is running
+	writing   atomic.Int64 // the same for a write, which can hang too
+	ended     atomic.Int64 // when the latest sync finished, encoded by timestamp
+	latencies latencyWindow
 
-	mu     sync.Mutex // protects the fields below; a sync acquires it only if it was slow
-	period time.Time  // when the current period began
-	now    time.Duration
-	before time.Duration // time spent in slow syncs in the previous period
+	mu           sync.Mutex // protects the fields below; a sync acquires it only if it was slow
+	period       time.Time  // when the current period began
+	slowCurrent  time.Duration
+	slowPrevious time.Duration // time spent in slow syncs in the previous period
 }
 
 // Sync is like the function Sync, and also measures the latency. name is the path of the file.
 func (s *Syncs) Sync(name string, fn func() error) error {
 	start := time.Now()
-	first := s.running.CompareAndSwap(0, s.markOf(start))
+	first := s.running.CompareAndSwap(0, s.timestamp(start))
 	err := Sync(fn)
 	if first {
 		s.running.Store(0)
 	}
 	took := time.Since(start)
-	s.ended.Store(s.markOf(start.Add(took)))
-	s.took.observe(took)
+	s.ended.Store(s.timestamp(start.Add(took)))
+	s.latencies.observe(took)
 	if strings.HasSuffix(name, ".log") {
 		s.Log.Observe(took)
 	} else {
@@ -62,14 +62,14 @@ func (s *Syncs) Sync(name string, fn func() error) error {
 
 // Write calls fn, which writes to a file, and tracks it so that a hanging write is detected.
 func (s *Syncs) Write(fn func() (int, error)) (int, error) {
-	if s.writing.CompareAndSwap(0, s.markOf(time.Now())) {
+	if s.writing.CompareAndSwap(0, s.timestamp(time.Now())) {
 		defer s.writing.Store(0)
 	}
 	return fn()
 }
 
-// markOf encodes a time as a positive number of nanoseconds since s.epoch, which the first call sets.
-func (s *Syncs) markOf(at time.Time) int64 {
+// timestamp encodes a time as a positive number of nanoseconds since s.epoch, which the first call sets.
+func (s *Syncs) timestamp(at time.Time) int64 {
 	if s.epoch.Load() == nil {
 		s.epoch.CompareAndSwap(nil, new(at))
 	}
@@ -91,13 +91,13 @@ func (s *Syncs) SlowDown(wait func()) {
 
 // P99 returns the 99th percentile of the sync latency over the last one to two minutes, or 0 if there was no sync. While a sync
 // hangs, it returns the age of that sync.
-func (s *Syncs) P99() time.Duration { return s.percentile(s.took.p99) }
+func (s *Syncs) P99() time.Duration { return s.percentile(s.latencies.p99) }
 
 // Tail is P99 for comparing with a limit. It is rounded down to a bucket bound, and ignores a few isolated slow syncs.
-func (s *Syncs) Tail() time.Duration { return s.percentile(s.took.tail) }
+func (s *Syncs) Tail() time.Duration { return s.percentile(s.latencies.tail) }
 
 func (s *Syncs) percentile(read func() time.Duration) time.Duration {
-	if waits := s.waits(); waits >= hangingSync {
+	if waits := s.pendingFor(); waits >= hangingSync {
 		return waits
 	}
 	s.mu.Lock()
@@ -110,19 +110,19 @@ func (s *Syncs) observeSlow(took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.rotate()
-	s.now += took
+	s.slowCurrent += took
 }
 
 // rotate starts a new period if the current one is over. The caller holds mu.
 func (s *Syncs) rotate() {
 	switch passed := time.Since(s.period); {
 	case passed >= 2*slowPeriod:
-		s.before, s.now, s.period = 0, 0, time.Now()
-		s.took.rotate()
-		s.took.rotate()
+		s.slowPrevious, s.slowCurrent, s.period = 0, 0, time.Now()
+		s.latencies.rotate()
+		s.latencies.rotate()
 	case passed >= slowPeriod:
-		s.before, s.now, s.period = s.now, 0, time.Now()
-		s.took.rotate()
+		s.slowPrevious, s.slowCurrent, s.period = s.slowCurrent, 0, time.Now()
+		s.latencies.rotate()
 	}
 }
 
@@ -130,9 +130,9 @@ func (s *Syncs) rotate() {
 func (s *Syncs) Slow() time.Duration {
 	s.mu.Lock()
 	s.rotate()
-	total := s.now + s.before
+	total := s.slowCurrent + s.slowPrevious
 	s.mu.Unlock()
-	if waits := s.waits(); waits >= slowSync {
+	if waits := s.pendingFor(); waits >= slowSync {
 		total += waits
 	}
 	return total
@@ -141,15 +141,15 @@ func (s *Syncs) Slow() time.Duration {
 // Silent returns how long an operation has been pending without any sync finishing. It stays low if only one file is slow while
 // others are being synced.
 func (s *Syncs) Silent() time.Duration {
-	waits := s.waits()
+	waits := s.pendingFor()
 	if waits == 0 {
 		return 0
 	}
 	return min(waits, time.Since(*s.epoch.Load())-time.Duration(s.ended.Load()))
 }
 
-// waits returns how long the tracked sync or write has been running, whichever is longer, or 0 if neither is running.
-func (s *Syncs) waits() (longest time.Duration) {
+// pendingFor returns how long the tracked sync or write has been running, whichever is longer, or 0 if neither is running.
+func (s *Syncs) pendingFor() (longest time.Duration) {
 	for _, mark := range []int64{s.running.Load(), s.writing.Load()} {
 		if mark != 0 {
 			longest = max(longest, time.Since(*s.epoch.Load())-time.Duration(mark))

@@ -13,13 +13,13 @@ type unbuffered struct{ f *guardFile }
 func (u unbuffered) Write(p []byte) (int, error) {
 	n, err := u.f.write(p, func(done int) (int, error) { return u.f.File.Write(p[done:]) })
 	if err == nil {
-		u.f.rest(n)
+		u.f.throttle(n)
 	}
 	return n, err
 }
 
-// collect appends to a table through its buffer. That is safe because the engine reads a table only after syncing and closing it.
-func (f *guardFile) collect(p []byte) (int, error) {
+// writeBuffered appends to a table through its buffer. That is safe because the engine reads a table only after syncing and closing it.
+func (f *guardFile) writeBuffered(p []byte) (int, error) {
 	if f.abandoned != nil {
 		return 0, f.abandoned
 	}

@@ -12,7 +12,7 @@ import (
 const (
 	flushCategory = "pebble-memtable-flush"
 	// After writing each piece of a table, a flush or compaction sleeps for at most this multiple of the time that the piece took.
-	flushRest, compactionRest = 6, 3
+	flushPauseFactor, compactionPauseFactor = 6, 3
 	// maxPieceTime caps the measured time of a piece, so that a disk that is already slow is not slowed down much more.
 	maxPieceTime = 10 * time.Millisecond
 	// writeLead is the factor by which a flush must outpace the incoming writes before it may pause. The flush then still finishes
@@ -48,27 +48,27 @@ type tableJob struct {
 	written  int64      // the total of incoming bytes at the time of the last piece
 	activeAt time.Time  // when written last changed
 	pieceAt  time.Time  // when the last piece was written
-	restedAt time.Time
+	pausedAt time.Time
 }
 
 // NewStorePace returns the TablePace for a data store. SetSlack scales the pauses of its compactions. written returns the total
 // number of bytes written to the engine, and diskFull reports whether the disk is full. Neither function may block.
 func NewStorePace(written func() int64, diskFull func() bool) *TablePace {
 	p := &TablePace{written: written, diskFull: diskFull}
-	p.flushes.configure(flushRest, writeLead)
-	p.compactions.configure(compactionRest, storeLead)
+	p.flushes.configure(flushPauseFactor, writeLead)
+	p.compactions.configure(compactionPauseFactor, storeLead)
 	return p
 }
 
 // NewLogPace is NewStorePace for the Raft log store. Its compactions rewrite each byte about once, so they pause like flushes.
 func NewLogPace(written func() int64, diskFull func() bool) *TablePace {
 	p := NewStorePace(written, diskFull)
-	p.compactions.configure(flushRest, writeLead)
+	p.compactions.configure(flushPauseFactor, writeLead)
 	return p
 }
 
-func (j *tableJob) configure(rest int, lead int64) {
-	j.pacer, j.lead = NewPacer(rest), lead
+func (j *tableJob) configure(pauseFactor int, lead int64) {
+	j.pacer, j.lead = NewPacer(pauseFactor), lead
 	j.slack.Store(math.Float64bits(1))
 }
 
@@ -82,7 +82,7 @@ func (p *TablePace) CompactionRestedWithin(d time.Duration) bool {
 	j := &p.compactions
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return time.Since(j.restedAt) < d
+	return time.Since(j.pausedAt) < d
 }
 
 // beginTable returns the job that writes a new table of a category, or nil if it never pauses.
@@ -106,8 +106,8 @@ func (p *TablePace) beginTable(category vfs.DiskWriteCategory) *tableJob {
 	return j
 }
 
-// restAfter returns how long a job must pause after a piece of n bytes, whose duration was took.
-func (p *TablePace) restAfter(j *tableJob, n int, took time.Duration) time.Duration {
+// pauseAfter returns how long a job must pause after a piece of n bytes, whose duration was took.
+func (p *TablePace) pauseAfter(j *tableJob, n int, took time.Duration) time.Duration {
 	now, written := time.Now(), p.written()
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -124,18 +124,18 @@ func (p *TablePace) restAfter(j *tableJob, n int, took time.Duration) time.Durat
 	if share == 0 || j.credit < 0 || idle || p.diskFull() {
 		return 0
 	}
-	j.restedAt = now
+	j.pausedAt = now
 	return j.pacer.reserve(time.Duration(share*float64(min(took, maxPieceTime))), now)
 }
 
-// rest sleeps, if necessary, after a piece of n bytes was written. A manual compaction never pauses, because its caller waits.
-func (f *guardFile) rest(n int) {
+// throttle sleeps, if necessary, after a piece of n bytes was written. A manual compaction never pauses, because its caller waits.
+func (f *guardFile) throttle(n int) {
 	manual := f.compaction && f.g.Hold.isLifted()
 	if f.job == nil || manual {
 		return
 	}
-	if rest := f.g.Pace.restAfter(f.job, n, time.Since(f.pieceBegan)); rest > 0 {
-		Pause(rest, f.g.closing.Done(), f.g.Fence.Tripped())
+	if pause := f.g.Pace.pauseAfter(f.job, n, time.Since(f.pieceBegan)); pause > 0 {
+		Pause(pause, f.g.closing.Done(), f.g.Fence.Tripped())
 	}
 	f.pieceBegan = time.Now()
 }

@@ -24,10 +24,10 @@ func TestTailExceedsALimitOnlyIfSeveralSyncsDid(t *testing.T) {
 		var s Syncs
 		s.Tail() // starts the first period
 		for range tc.fast {
-			s.took.observe(time.Millisecond)
+			s.latencies.observe(time.Millisecond)
 		}
 		for range tc.slow {
-			s.took.observe(tc.took)
+			s.latencies.observe(tc.took)
 		}
 		if got := s.Tail(); got > limit != tc.want || got > s.P99() {
 			t.Errorf("%+v: tail %v, p99 %v", tc, got, s.P99())

@@ -38,28 +38,28 @@ func ReadTwice(fsys vfs.FS, path string, limit int64, check func([]byte) error) 
 		return data, err
 	}
 	data, fault := read(path)
-	again, err := read(path + CopySuffix)
+	copyData, err := read(path + CopySuffix)
 	if err != nil {
-		again = nil
-	} else if again == nil {
-		again = []byte{}
+		copyData = nil
+	} else if copyData == nil {
+		copyData = []byte{}
 	}
-	if fault == nil && len(data) == 0 && len(again) > 0 { // ReplaceTwice cannot cause this state
+	if fault == nil && len(data) == 0 && len(copyData) > 0 { // ReplaceTwice cannot cause this state
 		fault = fmt.Errorf("%w: %s is empty", base.ErrCorrupt, fsys.PathBase(path))
 	}
 	switch {
 	case fault == nil:
-		return Twice{Data: data, Copy: again}, nil
+		return Twice{Data: data, Copy: copyData}, nil
 	case IsExhausted(fault):
 		return Twice{}, fault
 	case IsExhausted(err), IsUnreadable(err) && !IsUnreadable(fault) && !errors.Is(fault, base.ErrInvalid): // the copy may be intact
 		return Twice{}, err
 	case errors.Is(fault, base.ErrCorrupt) && errors.Is(err, base.ErrCorrupt):
 		return Twice{}, fmt.Errorf("%w; its copy is also corrupt: restore a backup or, in a cluster, restart the node with an empty directory", fault)
-	case again == nil || errors.Is(fault, base.ErrInvalid):
+	case copyData == nil || errors.Is(fault, base.ErrInvalid):
 		return Twice{}, fault
 	}
-	return Twice{Data: again, Copy: again, Fault: fault}, nil
+	return Twice{Data: copyData, Copy: copyData, Fault: fault}, nil
 }
 
 // ReplaceTwice replaces a file and its copy. It writes the copy first, so if a crash or a full disk interrupts it between the

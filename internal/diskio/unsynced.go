@@ -30,10 +30,10 @@ type unsyncedPart struct {
 }
 
 // NewUnsynced returns an Unsynced for a file that has been synced.
-func (g *Guard) NewUnsynced() Unsynced { return Unsynced{pool: &g.memory} }
+func (g *Guard) NewUnsynced() Unsynced { return Unsynced{pool: &g.unsyncedBuffers} }
 
-// errForgotten is returned by Rewrite if more than maxUnsyncedBytes were written since the last sync.
-var errForgotten = errors.New("too much unsynced data to retry the write")
+// errTooMuchUnsynced is returned by Rewrite if more than maxUnsyncedBytes were written since the last sync.
+var errTooMuchUnsynced = errors.New("too much unsynced data to retry the write")
 
 // Wrote takes a copy of what was written at an offset.
 func (u *Unsynced) Wrote(p []byte, offset int64) {
@@ -87,7 +87,7 @@ func (u *Unsynced) Synced() {
 // Rewrite repeats all writes since the last sync. writeAt is the file's WriteAt method.
 func (u *Unsynced) Rewrite(writeAt func(p []byte, offset int64) (int, error)) error {
 	if u.bytes > maxUnsyncedBytes {
-		return errForgotten
+		return errTooMuchUnsynced
 	}
 	for _, part := range u.parts {
 		if _, err := writeAt(part.memory[:part.size], part.offset); err != nil {

@@ -17,10 +17,10 @@ const (
 	slowRead = 100 * time.Millisecond
 	// lostLimit is the age from which a hanging operation is given up as lost. A disk that is merely busy responds sooner.
 	lostLimit = time.Minute
-	// runPatience is the minimum time that UnlessLost waits, because its work may not depend on the hanging operation.
-	runPatience = 5 * time.Second
-	// maxLookGap limits how much one call of Look adds to an age, so that a paused process does not look like a hanging disk.
-	maxLookGap = 1500 * time.Millisecond
+	// minWorkWait is the minimum time that UnlessLost waits, because its work may not depend on the hanging operation.
+	minWorkWait = 5 * time.Second
+	// maxCheckGap limits how much one call of Look adds to an age, so that a paused process does not look like a hanging disk.
+	maxCheckGap = 1500 * time.Millisecond
 )
 
 // Watchdog detects disk operations that hang. A single one can stop a replica, even while all other operations succeed. The
@@ -29,8 +29,8 @@ type Watchdog struct {
 	reads, others pending
 	slowReads     atomic.Int64 // a time.Duration; see SlowReads
 
-	mu     sync.Mutex // protects looked and the ages of reads and others
-	looked time.Time
+	mu        sync.Mutex // protects looked and the ages of reads and others
+	checkedAt time.Time
 }
 
 // Hang describes an operation that has not returned. The zero Hang means that no operation hangs.
@@ -59,9 +59,9 @@ func (w *Watchdog) Look() (_ Hang, found bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	passed := min(now.Sub(w.looked), maxLookGap)
-	w.looked = now
-	switch read, other := w.reads.look(passed), w.others.look(passed); {
+	passed := min(now.Sub(w.checkedAt), maxCheckGap)
+	w.checkedAt = now
+	switch read, other := w.reads.advance(passed), w.others.advance(passed); {
 	case other >= max(otherLimit, read):
 		return Hang{Age: other}, true
 	case read >= readLimit:
@@ -91,7 +91,7 @@ func (w *Watchdog) UnlessLost(work func() error) error {
 			return err
 		case <-time.After(time.Second):
 		}
-		if hang, _ := w.Look(); hang.Lost() && time.Since(began) >= runPatience {
+		if hang, _ := w.Look(); hang.Lost() && time.Since(began) >= minWorkWait {
 			return fmt.Errorf("%w: %v; the directory stays locked until the disk responds or the process exits", base.ErrUnavailable, hang)
 		}
 	}
@@ -116,8 +116,8 @@ func (p *pending) begin() *generation {
 
 func (g *generation) end() { g.Add(-1) }
 
-// look advances the clock by passed, and returns a lower bound on the age of the oldest running operation.
-func (p *pending) look(passed time.Duration) time.Duration {
+// advance advances the clock by passed, and returns a lower bound on the age of the oldest running operation.
+func (p *pending) advance(passed time.Duration) time.Duration {
 	p.age += passed
 	if old := 1 - p.young.Load(); p.running[old].Load() == 0 {
 		p.young.Store(old)

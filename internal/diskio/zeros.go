@@ -60,11 +60,11 @@ type zeroedLog struct {
 	fs  *zeroingFS
 	dir string
 
-	end    int64 // the end of the engine's writes
-	synced int64 // the value of end at the last sync
-	filled int64 // the offset at which the next zeros are due
-	usual  int64 // moving average of the commit size
-	syncs  int
+	end        int64 // the end of the engine's writes
+	synced     int64 // the value of end at the last sync
+	filled     int64 // the offset at which the next zeros are due
+	meanCommit int64 // moving average of the commit size
+	syncs      int
 }
 
 // Write implements vfs.File.
@@ -76,9 +76,9 @@ func (f *zeroedLog) Write(p []byte) (int, error) {
 
 // SyncData implements vfs.File.
 func (f *zeroedLog) SyncData() error {
-	f.usual += (f.end - f.synced - f.usual) / 8
+	f.meanCommit += (f.end - f.synced - f.meanCommit) / 8
 	f.synced = f.end
-	wanted := f.syncs >= syncsBeforeZeros && f.usual <= smallCommit
+	wanted := f.syncs >= syncsBeforeZeros && f.meanCommit <= smallCommit
 	if wanted && f.end >= f.filled {
 		f.fill()
 	}
