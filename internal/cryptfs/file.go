@@ -109,11 +109,11 @@ func (f *file) Stat() (vfs.FileInfo, error) {
 	if f.empty {
 		return contentsInfo{info, 0}, nil
 	}
-	return contents(info), nil
+	return plaintextInfo(info), nil
 }
 
-// contents returns the info of an encrypted file with the size of its plaintext, which excludes the header.
-func contents(info vfs.FileInfo) vfs.FileInfo {
+// plaintextInfo returns the info of an encrypted file with the size of its plaintext, which excludes the header.
+func plaintextInfo(info vfs.FileInfo) vfs.FileInfo {
 	return contentsInfo{info, max(info.Size()-headerBytes, 0)}
 }
 

@@ -51,7 +51,7 @@ func (c *fileSystem) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 	if !isTable(name) {
 		return c.createFile(name, category)
 	}
-	path := c.keys.place(name)
+	path := c.keys.resolvePath(name)
 	c.keys.open.Store(path, nil)
 	f, err := c.createFile(name, category)
 	if err != nil {
@@ -183,7 +183,7 @@ func (c *fileSystem) Stat(name string) (vfs.FileInfo, error) {
 			return info, err
 		}
 	}
-	return contents(info), nil
+	return plaintextInfo(info), nil
 }
 
 // Lock implements vfs.FS.

@@ -84,7 +84,7 @@ func readHeader(kind byte, header []byte, dataKeys map[uint32][]byte) (k fileKey
 	if key, known := dataKeys[id]; known {
 		k, mac, err := derive(key, header)
 		if err != nil || !hmac.Equal(mac, header[macAt:headerBytes]) || !bytes.HasPrefix(header, []byte(magic)) {
-			return k, cmp.Or(err, errDamaged())
+			return k, cmp.Or(err, errCorruptHeader())
 		}
 		if header[8] != headerVersion || header[9] != kind {
 			return k, fmt.Errorf("%w: encrypted by a newer version (%d, %d)", base.ErrInvalid, header[8], header[9])
@@ -92,17 +92,17 @@ func readHeader(kind byte, header []byte, dataKeys map[uint32][]byte) (k fileKey
 		return k, nil
 	}
 	// The key ID is unknown. If the header verifies with the ID of a known key, only the ID is corrupt.
-	for right, key := range dataKeys {
-		mended := bytes.Clone(header)
-		binary.BigEndian.PutUint32(mended[12:], right)
-		if _, mac, err := derive(key, mended); err == nil && hmac.Equal(mac, header[macAt:headerBytes]) {
-			return k, errDamaged()
+	for knownID, key := range dataKeys {
+		patched := bytes.Clone(header)
+		binary.BigEndian.PutUint32(patched[12:], knownID)
+		if _, mac, err := derive(key, patched); err == nil && hmac.Equal(mac, header[macAt:headerBytes]) {
+			return k, errCorruptHeader()
 		}
 	}
 	return k, fmt.Errorf("%w: encrypted with data key %d, which is not in %s; the file is corrupt, or the two come from different directories or points in time", base.ErrCorrupt, id, KeysFile)
 }
 
-func errDamaged() error {
+func errCorruptHeader() error {
 	return fmt.Errorf("%w: the header of an encrypted file is corrupt", base.ErrCorrupt)
 }
 
@@ -114,8 +114,8 @@ func (k fileKey) stream(off int64) cipher.Stream {
 	binary.BigEndian.PutUint64(iv[8:], lo)
 	s := cipher.NewCTR(k.block, iv[:])
 	if skip := off % aes.BlockSize; skip > 0 {
-		var passed [aes.BlockSize]byte
-		s.XORKeyStream(passed[:skip], passed[:skip])
+		var discarded [aes.BlockSize]byte
+		s.XORKeyStream(discarded[:skip], discarded[:skip])
 	}
 	return s
 }

@@ -98,18 +98,18 @@ func (k keyFile) within(dir string) bool {
 	return err == nil && filepath.IsLocal(rel)
 }
 
-// writableHere is the only result of exposure that depends on which user opens the file.
-const writableHere = "it is readable by its group and writable by this process"
+// writableByProcess is the only result of exposure that depends on which user opens the file.
+const writableByProcess = "it is readable by its group and writable by this process"
 
-// ofThisUser marks an error that may not occur when another user opens the key file. It matches fs.ErrPermission.
-type ofThisUser struct{ error }
+// userSpecificError marks an error that may not occur when another user opens the key file. It matches fs.ErrPermission.
+type userSpecificError struct{ error }
 
-func (e ofThisUser) Unwrap() []error { return []error{e.error, fs.ErrPermission} }
+func (e userSpecificError) Unwrap() []error { return []error{e.error, fs.ErrPermission} }
 
-// exposure returns why the permissions of a key file are too open, or "" if they are safe. ofRoot is whether root owns the
+// exposure returns why the permissions of a key file are too open, or "" if they are safe. ownedByRoot is whether root owns the
 // file. Only the owner may have access, with one exception: the group may read a file that root owns and this process cannot write.
 // That is how Kubernetes mounts secrets, with a group that contains only the service.
-func exposure(mode fs.FileMode, ofRoot bool, writable func() bool) string {
+func exposure(mode fs.FileMode, ownedByRoot bool, writable func() bool) string {
 	switch {
 	case mode&0o077 == 0:
 		return ""
@@ -117,10 +117,10 @@ func exposure(mode fs.FileMode, ofRoot bool, writable func() bool) string {
 		return "it is readable by other users"
 	case mode&0o030 != 0:
 		return "it is writable by its group"
-	case !ofRoot:
+	case !ownedByRoot:
 		return "it is readable by other users in its group"
 	case writable():
-		return writableHere
+		return writableByProcess
 	}
 	return ""
 }
@@ -142,10 +142,10 @@ func readKeyFile(path string) (seal cipher.AEAD, text bool, err error) {
 	if err != nil {
 		return nil, false, diskio.Typed("key file", err)
 	}
-	if who := exposed(path, info); who != "" {
-		_, _, err := invalid("%s (mode %04o); use mode 0600, or 0440 with root as the owner", who, info.Mode().Perm())
-		if who == writableHere {
-			err = ofThisUser{err}
+	if reason := exposed(path, info); reason != "" {
+		_, _, err := invalid("%s (mode %04o); use mode 0600, or 0440 with root as the owner", reason, info.Mode().Perm())
+		if reason == writableByProcess {
+			err = userSpecificError{err}
 		}
 		return nil, false, err
 	}

@@ -122,7 +122,7 @@ type Keys struct {
 	rotating sync.Mutex // held by Rotate, which is the only code that changes the keys while the directory is in use
 	stale    bool       // KEYS or its copy is corrupt or missing, and must be rewritten
 
-	open    sync.Map // the set of tables that are being written, keyed by the result of place
+	open    sync.Map // the set of tables that are being written, keyed by the result of resolvePath
 	readers readers
 
 	pinsOpenFiles bool // see diskio.PinsOpenFiles
@@ -199,11 +199,11 @@ func Create(fsys vfs.FS, dir string, p Provider, plain bool) (*Keys, error) {
 // NewKeyFor is like NewKey, for a key that will encrypt dir. It also verifies that p can unwrap the key. The error wraps
 // ErrInvalid if the master key is a file inside dir, because a copy of the directory would then contain both the data and its key.
 func NewKeyFor(ctx context.Context, p Provider, dir string) (key, wrapped []byte, err error) {
-	asked := p
-	if b, ok := p.(bound); ok {
-		asked = b.Provider
+	inner := p
+	if b, ok := p.(boundProvider); ok {
+		inner = b.Provider
 	}
-	if file, ok := asked.(keyFile); ok && file.current != "" && file.within(dir) {
+	if file, ok := inner.(keyFile); ok && file.current != "" && file.within(dir) {
 		return nil, nil, fmt.Errorf("%w: key file %s is inside the directory it encrypts; move it outside, so that copies of the directory do not include it", base.ErrInvalid, file.current)
 	}
 	key, wrapped, err = NewKey(ctx, p)
@@ -335,19 +335,19 @@ func providerError(what string, err error) error {
 	if !errors.Is(err, base.ErrUnavailable) {
 		err = fmt.Errorf("%w: the key provider failed to %s a key: %w", base.ErrUnavailable, what, err)
 	}
-	return noAnswer{err}
+	return unavailableError{err}
 }
 
-// noAnswer marks the error of a provider that is unavailable.
-type noAnswer struct{ error }
+// unavailableError marks the error of a provider that is unavailable.
+type unavailableError struct{ error }
 
-func (e noAnswer) Unwrap() error { return e.error }
+func (e unavailableError) Unwrap() error { return e.error }
 
 // IsNoAnswer reports whether err comes from a provider that is unavailable. Such an error says nothing about the files.
-func IsNoAnswer(err error) bool { return errors.As(err, new(noAnswer)) }
+func IsNoAnswer(err error) bool { return errors.As(err, new(unavailableError)) }
 
-// bound is a Provider whose calls use ctx instead of the caller's context.
-type bound struct {
+// boundProvider is a Provider whose calls use ctx instead of the caller's context.
+type boundProvider struct {
 	Provider
 	ctx context.Context
 }
@@ -358,7 +358,7 @@ func Bind(ctx context.Context, p Provider) Provider {
 	if p == nil {
 		return nil
 	}
-	return bound{p, ctx}
+	return boundProvider{p, ctx}
 }
 
 // call calls a method of p on a separate goroutine, so that a hanging provider cannot keep a directory locked or a store from
@@ -368,7 +368,7 @@ func Bind(ctx context.Context, p Provider) Provider {
 //
 // If p was returned by Bind, its context replaces ctx.
 func call(ctx context.Context, p Provider, method func(Provider, context.Context, []byte) ([]byte, error), in []byte) ([]byte, error) {
-	if b, ok := p.(bound); ok {
+	if b, ok := p.(boundProvider); ok {
 		ctx = b.ctx
 	}
 	limited, cancel := context.WithTimeout(ctx, providerTimeout)

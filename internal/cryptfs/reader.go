@@ -13,7 +13,7 @@ import (
 // switches to that copy, so that the disk space of the old file is freed.
 type tableReader struct {
 	keys *Keys
-	path string // resolved by Keys.place
+	path string // resolved by Keys.resolvePath
 	open func() (vfs.File, error)
 	pos  int64 // the offset of the next Read
 
@@ -80,7 +80,7 @@ func (r *readers) pause(path string, fn func() error) error {
 
 // openTable opens a table for reading. It registers the reader before opening the file, so that a rotation cannot miss it.
 func (c *fileSystem) openTable(name string, opts []vfs.OpenOption) (_ vfs.File, err error) {
-	t := &tableReader{keys: c.keys, path: c.keys.place(name), open: func() (vfs.File, error) { return c.openFile(name, opts) }}
+	t := &tableReader{keys: c.keys, path: c.keys.resolvePath(name), open: func() (vfs.File, error) { return c.openFile(name, opts) }}
 	c.keys.readers.opening.RLock()
 	defer c.keys.readers.opening.RUnlock()
 	t.mu.Lock()
@@ -93,8 +93,8 @@ func (c *fileSystem) openTable(name string, opts []vfs.OpenOption) (_ vfs.File, 
 	return t, nil
 }
 
-// renew reopens the reader's path, which may lead to a new copy of the table.
-func (t *tableReader) renew() error {
+// reopen reopens the reader's path, which may lead to a new copy of the table.
+func (t *tableReader) reopen() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.f == nil && !t.paused {
@@ -111,15 +111,15 @@ func (t *tableReader) renew() error {
 	return err
 }
 
-// hold locks mu for reading and opens the file if it is paused. After an error mu is not locked.
-func (t *tableReader) hold() error {
+// acquire locks mu for reading and opens the file if it is paused. After an error mu is not locked.
+func (t *tableReader) acquire() error {
 	for t.mu.RLock(); t.f == nil; t.mu.RLock() {
 		paused := t.paused
 		t.mu.RUnlock()
 		if !paused {
 			return fs.ErrClosed
 		}
-		if err := t.renew(); err != nil {
+		if err := t.reopen(); err != nil {
 			return err
 		}
 	}
@@ -128,7 +128,7 @@ func (t *tableReader) hold() error {
 
 // use runs fn with the file.
 func (t *tableReader) use(fn func(vfs.File) error) error {
-	if err := t.hold(); err != nil {
+	if err := t.acquire(); err != nil {
 		return err
 	}
 	defer t.mu.RUnlock()
@@ -137,7 +137,7 @@ func (t *tableReader) use(fn func(vfs.File) error) error {
 
 // ReadAt implements vfs.File.
 func (t *tableReader) ReadAt(p []byte, off int64) (n int, err error) {
-	if err := t.hold(); err != nil {
+	if err := t.acquire(); err != nil {
 		return 0, err
 	}
 	defer t.mu.RUnlock()

@@ -29,12 +29,12 @@ type SealedKey struct {
 // keySealing is the HPKE info string. It keeps a sealed key from being opened in any other context.
 const keySealing = "dcache sealed key v1"
 
-// pairs returns the algorithm of the key pairs of Recipients. Its private keys are KeyBytes long, so a Provider can wrap them.
-func pairs() hpke.KEM { return hpke.DHKEM(ecdh.P256()) }
+// recipientKEM returns the algorithm of the key pairs of Recipients. Its private keys are KeyBytes long, so a Provider can wrap them.
+func recipientKEM() hpke.KEM { return hpke.DHKEM(ecdh.P256()) }
 
 // NewRecipient generates a key pair and wraps its private key with p. It returns nil if p turns encryption off.
 func NewRecipient(ctx context.Context, p Provider) (*Recipient, error) {
-	pair, err := pairs().GenerateKey()
+	pair, err := recipientKEM().GenerateKey()
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (r *Recipient) Seal(node string, key []byte) (SealedKey, error) {
 	if len(r.Wrapped) == 0 || len(r.Wrapped) > maxWrappedBytes {
 		return SealedKey{}, fmt.Errorf("%w: node %q sent a wrapped key of %d bytes", base.ErrInvalid, node, len(r.Wrapped))
 	}
-	public, err := pairs().NewPublicKey(r.Public)
+	public, err := recipientKEM().NewPublicKey(r.Public)
 	if err != nil {
 		return SealedKey{}, fmt.Errorf("%w: node %q sent an invalid public key: %w", base.ErrInvalid, node, err)
 	}
@@ -71,7 +71,7 @@ func (s *SealedKey) Open(unwrap func(wrapped []byte) (key []byte, err error)) ([
 	if err != nil {
 		return nil, err
 	}
-	pair, err := pairs().NewPrivateKey(private)
+	pair, err := recipientKEM().NewPrivateKey(private)
 	var key []byte
 	if err == nil {
 		key, err = hpke.Open(pair, hpke.HKDFSHA256(), hpke.AES256GCM(), []byte(keySealing), s.Sealed)

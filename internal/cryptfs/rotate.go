@@ -50,8 +50,8 @@ func isTable(path string) bool {
 	return strings.HasSuffix(path, ".sst") || strings.HasSuffix(path, ".blob")
 }
 
-// found describes a file in the data directory, and the key that its header names.
-type found struct {
+// keyedFile describes a file in the data directory, and the key that its header names.
+type keyedFile struct {
 	path  string
 	id    uint32 // the ID of the data key; 0 if the file is not encrypted
 	blank bool
@@ -60,7 +60,7 @@ type found struct {
 
 // files calls fn for each file that may be encrypted. It walks only the node's own subdirectories. Files at the top level of
 // the data directory are unencrypted or belong to other programs, and other subdirectories may belong to other programs too.
-func (k *Keys) files(fn func(found) error) error {
+func (k *Keys) files(fn func(keyedFile) error) error {
 	names, err := k.fsys.List(k.dir)
 	for _, name := range names {
 		if err == nil && (name == "data" || name == "cluster" || name == "raft" || strings.HasPrefix(name, "raft-")) {
@@ -71,7 +71,7 @@ func (k *Keys) files(fn func(found) error) error {
 }
 
 // walk calls fn for each file below a directory that may be encrypted.
-func (k *Keys) walk(dir string, fn func(found) error) error {
+func (k *Keys) walk(dir string, fn func(keyedFile) error) error {
 	names, err := k.fsys.List(dir)
 	if err != nil {
 		return err
@@ -85,8 +85,8 @@ func (k *Keys) walk(dir string, fn func(found) error) error {
 		case err == nil && info.IsDir():
 			err = k.walk(path, fn)
 		case err == nil:
-			var f found
-			if f, err = k.look(path); err == nil {
+			var f keyedFile
+			if f, err = k.inspectFile(path); err == nil {
 				f.bytes = info.Size()
 				err = fn(f)
 			}
@@ -98,17 +98,17 @@ func (k *Keys) walk(dir string, fn func(found) error) error {
 	return nil
 }
 
-// look reads the header of a file to find out which data key encrypts it.
-func (k *Keys) look(path string) (found, error) {
+// inspectFile reads the header of a file to find out which data key encrypts it.
+func (k *Keys) inspectFile(path string) (keyedFile, error) {
 	f, err := k.fsys.Open(path)
 	if err != nil {
-		return found{}, err
+		return keyedFile{}, err
 	}
 	start, err := readStart(f)
 	if err = errors.Join(err, f.Close()); err != nil {
-		return found{}, err
+		return keyedFile{}, err
 	}
-	file := found{path: path, blank: isZero(start) && (len(start) < headerBytes || !k.state.Load().plain)} // see formOf
+	file := keyedFile{path: path, blank: isZero(start) && (len(start) < headerBytes || !k.state.Load().plain)} // see formOf
 	if len(start) == headerBytes && resemblesMagic(start) {
 		file.id = binary.BigEndian.Uint32(start[12:])
 	}
@@ -130,7 +130,7 @@ func (k *Keys) Info() ([]KeyInfo, error) {
 	for _, key := range record.Keys {
 		infos[key.ID] = &KeyInfo{ID: key.ID, Created: key.Created}
 	}
-	err := k.files(func(f found) error {
+	err := k.files(func(f keyedFile) error {
 		if f.blank || strings.HasSuffix(f.path, rewriteSuffix) {
 			return nil
 		}
@@ -159,7 +159,7 @@ func (k *Keys) Rotate(ctx context.Context, p Provider, before func(bytes int64) 
 	}
 	defer k.rotating.Unlock()
 	largest := int64(0)
-	err := k.files(func(f found) error {
+	err := k.files(func(f keyedFile) error {
 		if isTable(f.path) {
 			largest = max(largest, f.bytes)
 		}
@@ -193,9 +193,9 @@ const openTablesInterval = 100 * time.Millisecond
 // rewriteTables re-encrypts the tables that do not use the current key. It skips those that are still being written, and
 // returns their paths.
 func (k *Keys) rewriteTables(ctx context.Context, report *base.Progress, before func(int64) error, progress func(base.Progress)) (open []string, err error) {
-	var old []found
+	var old []keyedFile
 	current := k.state.Load().current
-	err = k.files(func(f found) error {
+	err = k.files(func(f keyedFile) error {
 		switch {
 		case !isTable(f.path) || f.id == current || f.blank:
 		case k.isOpen(f.path):
@@ -231,13 +231,13 @@ func (k *Keys) rewriteTables(ctx context.Context, report *base.Progress, before 
 
 // isOpen reports whether a table is being written.
 func (k *Keys) isOpen(path string) bool {
-	_, open := k.open.Load(k.place(path))
+	_, open := k.open.Load(k.resolvePath(path))
 	return open
 }
 
-// rewrite re-encrypts a file with the current key. It skips a table that is being written, which keeps its key. slowly limits
+// rewrite re-encrypts a file with the current key. It skips a table that is being written, which keeps its key. throttled limits
 // the rate, for a directory that is in use.
-func (k *Keys) rewrite(path string, slowly bool) error {
+func (k *Keys) rewrite(path string, throttled bool) error {
 	if k.isOpen(path) {
 		return nil
 	}
@@ -253,7 +253,7 @@ func (k *Keys) rewrite(path string, slowly bool) error {
 	to, err := crypt.Create(tmp, "cache-rotation")
 	if err == nil {
 		out := io.Writer(struct{ io.Writer }{to})
-		if slowly {
+		if throttled {
 			syncing := vfs.NewSyncingFile(to, vfs.SyncingFileOptions{BytesPerSync: rotationSyncBytes}) // not closed: its Close would leave the file open after an error
 			out = paced{Writer: syncing, limiter: diskio.NewLimiter(rotationBytesPerSecond)}
 		}
@@ -274,8 +274,8 @@ func (k *Keys) rewrite(path string, slowly bool) error {
 		return err
 	}
 	err = diskio.SyncDir(k.fsys, k.fsys.PathDir(path))
-	for _, reader := range k.readers.of(k.place(path)) {
-		if failed := reader.renew(); !errors.Is(failed, fs.ErrNotExist) { // if the engine has removed the table, it will soon close the reader
+	for _, reader := range k.readers.of(k.resolvePath(path)) {
+		if failed := reader.reopen(); !errors.Is(failed, fs.ErrNotExist) { // if the engine has removed the table, it will soon close the reader
 			err = errors.Join(err, failed)
 		}
 	}
@@ -291,7 +291,7 @@ func (k *Keys) replace(path, copied string) error {
 		return k.fsys.Rename(copied, path)
 	}
 	if k.pinsOpenFiles {
-		return k.readers.pause(k.place(path), rename)
+		return k.readers.pause(k.resolvePath(path), rename)
 	}
 	return rename()
 }
@@ -305,7 +305,7 @@ func (k *Keys) FinishRotation(p Provider) error {
 			return err
 		}
 	}
-	if err := k.mend(); err != nil {
+	if err := k.repairKeysFile(); err != nil {
 		return err
 	}
 	state := k.state.Load()
@@ -313,7 +313,7 @@ func (k *Keys) FinishRotation(p Provider) error {
 		return nil // all files are in the same state, so no rotation is pending
 	}
 	used := map[uint32]bool{state.current: true}
-	err := k.files(func(f found) error {
+	err := k.files(func(f keyedFile) error {
 		switch {
 		case strings.HasSuffix(f.path, rewriteSuffix): // left by an interrupted rotation
 			return k.fsys.Remove(f.path)
@@ -349,17 +349,17 @@ func (k *Keys) FinishRotation(p Provider) error {
 	return k.swap(next, &keyState{current: state.current, plain: next.Plain, keys: keys})
 }
 
-// mend rewrites KEYS and its copy if either was found corrupt or missing.
-func (k *Keys) mend() error {
+// repairKeysFile rewrites KEYS and its copy if either was found corrupt or missing.
+func (k *Keys) repairKeysFile() error {
 	if !k.stale {
 		return nil
 	}
 	return k.swap(*k.record.Load(), k.state.Load())
 }
 
-// place returns the path of a file with symbolic links resolved. It gives each table one name, although a store may reach its
+// resolvePath returns the path of a file with symbolic links resolved. It gives each table one name, although a store may reach its
 // directory by a different path than the rotation does.
-func (k *Keys) place(path string) string {
+func (k *Keys) resolvePath(path string) string {
 	if dir, err := diskio.Resolve(k.fsys, k.fsys.PathDir(path)); err == nil {
 		return k.fsys.PathJoin(dir, k.fsys.PathBase(path))
 	}

@@ -36,8 +36,8 @@ func newSealer(k fileKey) (*sealer, error) {
 	return &sealer{aead: aead}, err
 }
 
-// about returns the additional authenticated data of the next segment, and advances the segment number.
-func (s *sealer) about(last bool) []byte {
+// additionalData returns the additional authenticated data of the next segment, and advances the segment number.
+func (s *sealer) additionalData(last bool) []byte {
 	about := binary.BigEndian.AppendUint64(nil, s.next)
 	s.next++
 	if last {
@@ -84,7 +84,7 @@ func (s *SealWriter) Write(p []byte) (int, error) {
 }
 
 func (s *SealWriter) flush(last bool) error {
-	s.out = s.sealer.aead.Seal(poison.Reset(s.out), nil, s.buf, s.sealer.about(last))
+	s.out = s.sealer.aead.Seal(poison.Reset(s.out), nil, s.buf, s.sealer.additionalData(last))
 	s.buf = poison.Reset(s.buf)
 	_, err := s.w.Write(s.out)
 	return err
@@ -107,7 +107,7 @@ type sealReader struct {
 func NewSealReader(r io.Reader, key []byte) (io.Reader, error) {
 	header := make([]byte, headerBytes)
 	if _, err := io.ReadFull(r, header); err != nil {
-		return nil, cutOff(err)
+		return nil, wrapTruncation(err)
 	}
 	k, err := readHeader(cipherSegments, header, map[uint32][]byte{0: key})
 	if err != nil {
@@ -117,8 +117,8 @@ func NewSealReader(r io.Reader, key []byte) (io.Reader, error) {
 	return &sealReader{r: r, sealer: s, in: make([]byte, segmentBytes+segmentExtras+1)}, err
 }
 
-// cutOff converts an unexpected end of the input into ErrCorrupt.
-func cutOff(err error) error {
+// wrapTruncation converts an unexpected end of the input into ErrCorrupt.
+func wrapTruncation(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: an encrypted stream is truncated", base.ErrCorrupt)
 	}
@@ -151,7 +151,7 @@ func (s *sealReader) fill() {
 	if !last {
 		segment = s.in[:n-1]
 	}
-	if s.out, err = s.sealer.aead.Open(poison.Reset(s.out), nil, segment, s.sealer.about(last)); err != nil {
+	if s.out, err = s.sealer.aead.Open(poison.Reset(s.out), nil, segment, s.sealer.additionalData(last)); err != nil {
 		s.out, s.err = nil, fmt.Errorf("%w: segment %d of an encrypted stream is modified or missing", base.ErrCorrupt, s.sealer.next-1)
 		return
 	}

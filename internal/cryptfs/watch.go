@@ -37,13 +37,13 @@ func (k *Keys) Watch(ctx context.Context, p Provider, report func(error)) {
 // awaitProbe runs a probe and returns its result. It calls report if the probe takes as long as a timeout plus the delay before a
 // second probe. A provider may ignore its context, as a key file on a network share does.
 func (k *Keys) awaitProbe(ctx context.Context, p Provider, report func(error)) error {
-	const patience = providerTimeout + reprobeInterval
+	const hangTimeout = providerTimeout + reprobeInterval
 	result := outside.Start(func() error { return k.probe(ctx, p) })
 	select {
 	case err := <-result:
 		return err
-	case <-time.After(patience):
-		report(fmt.Errorf("%w: the key provider or the key file's disk has not responded for %v", base.ErrUnavailable, patience))
+	case <-time.After(hangTimeout):
+		report(fmt.Errorf("%w: the key provider or the key file's disk has not responded for %v", base.ErrUnavailable, hangTimeout))
 		return <-result
 	}
 }
