@@ -58,39 +58,39 @@ type BackupKeys struct {
 const maxOthersBytes = 512 << 10
 
 // wrap encrypts the key of a backup for each master key in k. The result's Wrapped is nil if the backup is not to be encrypted.
-func (k *BackupKeys) wrap(ctx context.Context, key []byte) (forms archive.Keys, err error) {
+func (k *BackupKeys) wrap(ctx context.Context, key []byte) (wrapped archive.Keys, err error) {
 	if k.Own == nil {
-		return forms, nil
+		return wrapped, nil
 	}
-	if forms.Wrapped, err = cryptfs.Wrap(ctx, k.Own, key); err != nil || forms.Wrapped == nil {
-		return forms, err
+	if wrapped.Wrapped, err = cryptfs.Wrap(ctx, k.Own, key); err != nil || wrapped.Wrapped == nil {
+		return wrapped, err
 	}
 	size := 0
 	for _, node := range slices.Sorted(maps.Keys(k.Others)) {
 		sealed, err := k.Others[node].Seal(node, key)
 		if err != nil {
-			return forms, err
+			return wrapped, err
 		}
 		if size += len(sealed.Wrapped) + len(sealed.Sealed); size > maxOthersBytes {
-			return forms, fmt.Errorf("%w: the keys of %d nodes take more than %d bytes", base.ErrTooLarge, len(k.Others), maxOthersBytes)
+			return wrapped, fmt.Errorf("%w: the keys of %d nodes take more than %d bytes", base.ErrTooLarge, len(k.Others), maxOthersBytes)
 		}
-		forms.Others = append(forms.Others, sealed)
+		wrapped.Others = append(wrapped.Others, sealed)
 	}
-	return forms, nil
+	return wrapped, nil
 }
 
 // RekeyBackup replaces all master keys of the encrypted backup in dir with keys. with must be one of its current master keys.
 // The error wraps ErrInvalid if with cannot open the backup, or if dir has no encrypted backup.
 func RekeyBackup(ctx context.Context, dir string, with cryptfs.Provider, keys BackupKeys) error {
 	return archive.Rekey(dir, unwrapWith(ctx, with), func(key []byte) (archive.Keys, error) {
-		forms, err := keys.wrap(ctx, key)
-		if err == nil && forms.Wrapped == nil {
+		wrapped, err := keys.wrap(ctx, key)
+		if err == nil && wrapped.Wrapped == nil {
 			err = fmt.Errorf("%w: no new master key specified; an encrypted backup cannot be decrypted in place", base.ErrInvalid)
 		}
 		if err == nil {
-			err = cryptfs.CheckWrapped(ctx, keys.Own, key, forms.Wrapped)
+			err = cryptfs.CheckWrapped(ctx, keys.Own, key, wrapped.Wrapped)
 		}
-		return forms, err
+		return wrapped, err
 	})
 }
 
@@ -99,7 +99,7 @@ func backup(
 	ctx context.Context, keys BackupKeys, from Source, id Identity, dir string, progress func(base.Progress), create archive.CreateFunc,
 ) error {
 	key := cryptfs.RandomKey()
-	forms, err := keys.wrap(ctx, key)
+	wrapped, err := keys.wrap(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -107,8 +107,8 @@ func backup(
 	if err != nil {
 		return err
 	}
-	if forms.Wrapped != nil {
-		b.Encrypt(key, forms)
+	if wrapped.Wrapped != nil {
+		b.Encrypt(key, wrapped)
 	}
 	if err := fillBackup(ctx, from, id, b, progress); err != nil {
 		b.Abort()

@@ -597,7 +597,7 @@ func TestBackupSparesTheReserve(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk.free.Store(1 << 29)
-	s.lookAgain(t.Context())
+	s.recheckDisk(t.Context())
 	if err := Backup(testkit.Context(t), BackupKeys{}, s.KeepReserve(sn, dir+"-2"), s.id, dir+"-2", nil); !errors.Is(err, base.ErrNoSpace) {
 		t.Errorf("a backup that uses the reserve: %v", err)
 	}

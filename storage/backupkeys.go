@@ -11,7 +11,7 @@ import (
 // The error wraps ErrInvalid if keys.Own does not open it, or if there is no encrypted backup.
 func AddBackupKeys(ctx context.Context, dir string, keys BackupKeys) error {
 	return archive.AddKeys(dir, unwrapWith(ctx, keys.Own), func(key []byte) ([]cryptfs.SealedKey, error) {
-		forms, err := keys.wrap(ctx, key)
-		return forms.Others, err
+		wrapped, err := keys.wrap(ctx, key)
+		return wrapped.Others, err
 	})
 }

@@ -127,7 +127,7 @@ func (sn *Snapshot) readInto(ctx context.Context, fill *scancache.Fill, shards [
 	if err := ms.read(ctx, sc); err != nil {
 		return false, err
 	}
-	count, more := m.complete(0)
+	count, more := m.countFinal(0)
 	for _, k := range m.sorted[:count] {
 		e := &m.entries[k.entry]
 		if !fill.Add(m.key(k), Record{Version: e.head.Version, ExpiresAt: e.head.ExpiresAt, Value: m.value(e)}) {

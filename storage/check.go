@@ -26,23 +26,23 @@ const (
 
 // Check verifies a closed data directory without changing it. It reads the identity, the log, and every block of every data
 // file with its checksum, and checks the order of the engine's levels. For each entry, it checks that the entry belongs to a shard
-// of the directory and decodes, and that an expiring record is in the expiry index.
+// target the directory and decodes, and that an expiring record is in the expiry index.
 //
 // The report lists the problems of the directory. An error means that the check could not run. It wraps ErrInvalid if Dir is not a
 // data directory or has a newer format, and ErrInUse if a store has it open.
 //
 // Check uses only the fields Dir, FS and Keys of the config.
-func Check(ctx context.Context, of Config) (base.CheckReport, error) {
-	if of.Dir == "" {
+func Check(ctx context.Context, target Config) (base.CheckReport, error) {
+	if target.Dir == "" {
 		return base.CheckReport{}, fmt.Errorf("%w: a check requires a data directory", base.ErrInvalid)
 	}
 	cfg := Config{
-		Dir: of.Dir, FS: of.FS, Keys: of.Keys, ReadCacheBytes: -1, BlockCacheBytes: checkCacheBytes, MemTableBytes: checkMemTableBytes,
+		Dir: target.Dir, FS: target.FS, Keys: target.Keys, ReadCacheBytes: -1, BlockCacheBytes: checkCacheBytes, MemTableBytes: checkMemTableBytes,
 	}.withDefaults()
 	c := &checker{cfg: cfg}
 	err := c.run(ctx)
-	if c.lack != nil {
-		return base.CheckReport{}, diskio.Typed("check", c.lack)
+	if c.exhausted != nil {
+		return base.CheckReport{}, diskio.Typed("check", c.exhausted)
 	}
 	if more := c.problems - maxProblems; more > 0 {
 		c.report.Problems = append(c.report.Problems, fmt.Sprintf("and %d more", more))
@@ -51,17 +51,17 @@ func Check(ctx context.Context, of Config) (base.CheckReport, error) {
 }
 
 type checker struct {
-	cfg      Config
-	report   base.CheckReport
-	problems int   // the number of problems found, including those over maxProblems
-	lack     error // set if the process ran out of file descriptors or memory, which makes the report meaningless
+	cfg       Config
+	report    base.CheckReport
+	problems  int   // the number of problems found, including those over maxProblems
+	exhausted error // set if the process ran out of file descriptors or memory, which makes the report meaningless
 }
 
 // problem adds a problem of the directory to the report. The check continues.
 func (c *checker) problem(format string, args ...any) {
 	for _, arg := range args {
 		if err, ok := arg.(error); ok && diskio.IsExhausted(err) {
-			c.lack = err
+			c.exhausted = err
 		}
 	}
 	if c.problems++; c.problems <= maxProblems {
@@ -213,12 +213,12 @@ func (e *entryChecker) entry(key, value []byte) {
 }
 
 // checkExpiry verifies that an expiring record is in the expiry index. Otherwise nothing would ever remove the record.
-func (e *entryChecker) checkExpiry(phys, value []byte) {
+func (e *entryChecker) checkExpiry(engineKey, value []byte) {
 	head, _, err := records.DecodeHead(value)
 	if err != nil || head.ExpiresAt == 0 {
 		return
 	}
-	shard, key, err := keyenc.DecodeRecordKey(phys)
+	shard, key, err := keyenc.DecodeRecordKey(engineKey)
 	if err != nil {
 		return
 	}

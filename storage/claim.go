@@ -35,7 +35,7 @@ func Claim(cfg Config) (*Directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkWhole(cfg.FS, dir); err != nil {
+	if err := checkComplete(cfg.FS, dir); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	if err := diskio.SyncFound(cfg.FS, dir, cfg.FS.PathJoin(dir, filesDir)); err != nil {

@@ -39,29 +39,29 @@ func (s *Store) compactSpan(ctx context.Context, span pebble.KeyRange) (err erro
 	defer s.leave()
 	defer diskio.RecoverPanic(s.cfg.Logger, "compact", &err)
 	defer s.fs.Hold.Lift()()
-	asked := ctx
+	callerCtx := ctx
 	ctx, cancel := s.untilUnusable(ctx)
 	defer cancel()
-	fitting, stop := s.whileCompactionsFit(ctx)
+	spaceCtx, stop := s.cancelOnNoSpace(ctx)
 	defer stop()
-	err = s.db.Compact(fitting, span.Start, span.End, true)
+	err = s.db.Compact(spaceCtx, span.Start, span.End, true)
 	switch {
-	case asked.Err() != nil:
-		return base.GivenUp(asked)
+	case callerCtx.Err() != nil:
+		return base.GivenUp(callerCtx)
 	case ctx.Err() != nil && s.fence.Err() == nil:
 		return errClosed()
-	case err != nil && fitting.Err() != nil:
-		return s.ioError("compact", context.Cause(fitting))
+	case err != nil && spaceCtx.Err() != nil:
+		return s.ioError("compact", context.Cause(spaceCtx))
 	case err != nil:
 		return s.ioError("compact", err)
 	}
 	return s.fence.Err()
 }
 
-// whileCompactionsFit returns a context that is canceled with ErrNoSpace as soon as any compaction runs out of space, or at once
+// cancelOnNoSpace returns a context that is canceled with ErrNoSpace as soon as any compaction runs out of space, or at once
 // if compactions are paused on a full disk. The engine runs its automatic compactions first, so a manual one would otherwise wait
 // forever.
-func (s *Store) whileCompactionsFit(parent context.Context) (context.Context, context.CancelFunc) {
+func (s *Store) cancelOnNoSpace(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	failure, cause := s.fs.Backoff.Failures.Changed(), fmt.Errorf("%w: not enough disk space for a compaction; free up space", base.ErrNoSpace)
 	if !s.fs.Backoff.Outwait(ctx.Done()) {

@@ -14,8 +14,8 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// patrol runs the scrubber, which checks the store's files, until the store is closed or fenced.
-func (s *Store) patrol() {
+// runScrubber runs the scrubber, which checks the store's files, until the store is closed or fenced.
+func (s *Store) runScrubber() {
 	ctx, cancel := s.untilUnusable(context.Background())
 	defer cancel()
 	p := diskio.Patrol{FS: s.fs, DB: s.db, Kept: []*diskio.Kept{s.cfg.kept}, Findings: &s.findings}

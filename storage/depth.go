@@ -24,15 +24,15 @@ func (d *depth) due(db *pebble.DB, l0 *pebble.LevelMetrics) float64 {
 	if d.count != l0.TablesCount || d.bytes != l0.TablesSize {
 		*d = depth{}
 		if levels, err := db.SSTables(); err == nil {
-			*d = depth{count: l0.TablesCount, bytes: l0.TablesSize, most: mostOverOneKey(levels[0])}
+			*d = depth{count: l0.TablesCount, bytes: l0.TablesSize, most: maxOverlap(levels[0])}
 		}
 	}
 	// FillFactor accounts for the number of files, but omits those that are being compacted.
 	return min(float64(l0.Sublevels), max(float64(d.most), l0.FillFactor*compactSublevels))
 }
 
-// mostOverOneKey returns the largest number of files whose ranges have a key in common.
-func mostOverOneKey(files []pebble.SSTableInfo) (most int) {
+// maxOverlap returns the largest number of files whose ranges have a key in common.
+func maxOverlap(files []pebble.SSTableInfo) (most int) {
 	firsts, ends := make([][]byte, len(files)), make([][]byte, len(files))
 	for i := range files {
 		firsts[i], ends[i] = files[i].Smallest.UserKey, files[i].Largest.UserKey

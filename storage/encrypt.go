@@ -99,7 +99,7 @@ func (s *Store) RotateKeys(ctx context.Context, p cryptfs.Provider, progress fun
 	}
 	ctx, cancel := s.untilUnusable(ctx)
 	defer cancel()
-	s.lookAgain(ctx)
+	s.recheckDisk(ctx)
 	before := func(bytes int64) error { return cmp.Or(s.Writable(), s.checkRoomForCopy(bytes)) }
 	return s.cfg.keys.Rotate(ctx, p, before, progress)
 }

@@ -16,7 +16,7 @@ import (
 // returns. The result is nil only if the stream is complete and intact.
 func readEntries(ctx context.Context, sr *stream.Reader, fn func(key, value []byte) error) error {
 	prefix := keyenc.AppendShardStart(nil, sr.Header().Shard)[:shardPrefixLen]
-	var phys []byte
+	var engineKey []byte
 	for ctx.Err() == nil {
 		key, value, err := sr.Next()
 		if errors.Is(err, io.EOF) {
@@ -25,11 +25,11 @@ func readEntries(ctx context.Context, sr *stream.Reader, fn func(key, value []by
 		if err != nil {
 			return err
 		}
-		phys = append(append(phys[:0], prefix...), key...)
-		if _, err := checkEntry(phys, value); err != nil {
+		engineKey = append(append(engineKey[:0], prefix...), key...)
+		if _, err := checkEntry(engineKey, value); err != nil {
 			return err
 		}
-		if err := fn(phys, value); err != nil {
+		if err := fn(engineKey, value); err != nil {
 			return err
 		}
 	}

@@ -104,8 +104,8 @@ func (a *addingSource) Export(ctx context.Context, shard base.ShardID, w io.Writ
 		return StreamInfo{}, err
 	}
 	key, added := append([]byte{byte(KindMeta)}, a.key...), false
-	err = readEntries(ctx, sr, func(phys, value []byte) error {
-		next := phys[shardPrefixLen:]
+	err = readEntries(ctx, sr, func(engineKey, value []byte) error {
+		next := engineKey[shardPrefixLen:]
 		if order := bytes.Compare(next, key); order >= 0 && !added {
 			added = true
 			if err := sw.Add(key, a.value); err != nil || order == 0 {

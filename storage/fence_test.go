@@ -283,7 +283,7 @@ func TestPanicFences(t *testing.T) {
 	func() {
 		var err error
 		defer func() { wantErr(t, "commit", err, base.ErrUnavailable) }()
-		defer b.crashed(&err)
+		defer b.fenceOnPanic(&err)
 		panic("broken")
 	}()
 	wantErr(t, "Put", write(s, func(b *Batch) { b.Put(0, base.K("a", ""), Record{Version: 1}) }), base.ErrUnavailable)

@@ -58,8 +58,8 @@ func TestStartWithLongLogsOnAFullFileSystem(t *testing.T) {
 	small, cfg := mountSmall(t, 80<<20), memConfig(vfs.Default)
 	cfg.Dir, cfg.DiskReserveBytes = filepath.Join(small, "db"), 0
 	values := crashWithLogs(t, cfg, func(s *Store) {
-		s.lookAgain(t.Context()) // reads the size of the data
-		s.lookAgain(t.Context())
+		s.recheckDisk(t.Context()) // reads the size of the data
+		s.recheckDisk(t.Context())
 	})
 	if err := os.WriteFile(filepath.Join(small, "core"), make([]byte, 80<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("the disk is not full: %v", err)

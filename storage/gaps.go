@@ -113,7 +113,7 @@ func (x *gapIndex) beginWrite(w *gapWrite) {
 	case w.repr == nil:
 		x.store(nil)
 	default:
-		x.cut(list, w)
+		x.removeKeys(list, w)
 	}
 }
 
@@ -124,8 +124,8 @@ func (x *gapIndex) endWrite(w *gapWrite) {
 	w.repr = nil
 }
 
-// cut removes the keys of a write from the gaps. A gap keeps only its parts before the first and after the last key written in it.
-func (x *gapIndex) cut(list gapList, w *gapWrite) {
+// removeKeys removes the keys of a write from the gaps. A gap keeps only its parts before the first and after the last key written in it.
+func (x *gapIndex) removeKeys(list gapList, w *gapWrite) {
 	var hits map[int][2][]byte // by gap: the lowest and the highest key written into it
 	w.eachKey(func(key []byte) {
 		i := list.from(key)

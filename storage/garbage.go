@@ -38,7 +38,7 @@ type collector struct {
 	flushed time.Time // when flushWasted last flushed
 
 	next      []byte // the key at which the running pass continues; nil if no pass is running
-	forScans  bool   // the pass was started by scansHavePaid, so it also runs while the store is busy
+	forScans  bool   // the pass was started by scansJustifyPass, so it also runs while the store is busy
 	notBefore time.Time
 	older     olderSnapshots
 }
@@ -55,7 +55,7 @@ func (s *Store) collectGarbage(ctx context.Context, c *collector) error {
 			s.deadBytes.Store(0)
 		}
 	}
-	if c.next == nil && s.scansHavePaid() {
+	if c.next == nil && s.scansJustifyPass() {
 		c.next, c.older, c.forScans = spanOf(0).Start, olderSnapshots{}, true
 	}
 	mayRun := c.next != nil && (c.quiet || c.forScans)
@@ -75,10 +75,10 @@ func (s *Store) collectGarbage(ctx context.Context, c *collector) error {
 	return err
 }
 
-// scansHavePaid reports whether scans have lost as much time to the engine's upper levels as it would take to merge those into
+// scansJustifyPass reports whether scans have lost as much time to the engine's upper levels as it would take to merge those into
 // the last level. In addition, the upper levels must hold 1/garbageShare of the data, which limits the extra writes, and the engine
 // must be keeping up with its own compactions.
-func (s *Store) scansHavePaid() bool {
+func (s *Store) scansJustifyPass() bool {
 	m, total := s.metrics.Last(), s.tableBytes()
 	upper := total - m.Levels[len(m.Levels)-1].AggregateSize()
 	if upper < max(total/garbageShare, minGarbageBytes) || m.Levels[0].Sublevels > l0SlowFrom {

@@ -17,9 +17,9 @@ func (cfg *Config) replaceIdentity(fsys vfs.FS, id Identity) error {
 	return cfg.kept.Replace(fsys, fsys.PathJoin(cfg.Dir, identityFile), id.Encode())
 }
 
-// mendIdentity rewrites the identity file and its copy, unless both are intact and equal. Directories of early releases have no
+// repairIdentity rewrites the identity file and its copy, unless both are intact and equal. Directories of early releases have no
 // copy. A failure is only logged, because the store can open with one of the two.
-func mendIdentity(cfg Config, ballast *diskio.Ballast) {
+func repairIdentity(cfg Config, ballast *diskio.Ballast) {
 	id, file, err := loadIdentity(cfg.FS, cfg.Dir)
 	if err != nil {
 		return

@@ -141,8 +141,8 @@ func (s *Store) replaceShard(ctx context.Context, shard base.ShardID, b *tableBu
 		return err
 	}
 	span := pebble.KeyRange{Start: keyenc.AppendShardStart(nil, shard), End: keyenc.AppendShardEnd(nil, shard)}
-	s.replaceTurn <- struct{}{}
-	defer func() { <-s.replaceTurn }()
+	s.replaceLock <- struct{}{}
+	defer func() { <-s.replaceLock }()
 	return s.replacing("import", shard, func() error {
 		if b.deleteFrom != nil {
 			return s.db.Ingest(ctx, b.paths)

@@ -52,8 +52,8 @@ func (p *probe) has(names ...string) bool {
 	return err == nil
 }
 
-// hasLike reports whether a name in a subdirectory matches a pattern.
-func (p *probe) hasLike(dir, pattern string) bool {
+// hasMatch reports whether a name in a subdirectory matches a pattern.
+func (p *probe) hasMatch(dir, pattern string) bool {
 	names, err := p.fsys.List(p.path(dir))
 	p.note(err)
 	return slices.ContainsFunc(names, func(name string) bool {
@@ -62,16 +62,16 @@ func (p *probe) hasLike(dir, pattern string) bool {
 	})
 }
 
-func (p *probe) hasRaftLog() bool { return p.hasTwice(raftDir+"/log", "FORMAT") }
+func (p *probe) hasRaftLog() bool { return p.hasFileOrCopy(raftDir+"/log", "FORMAT") }
 
 // hasRaft reports whether there is a Raft log, or a record that a replica had one. Empty directories do not count, because rsync
 // creates them before it copies any file.
 func (p *probe) hasRaft() bool {
-	return p.hasRaftLog() || p.hasLike(replicasDir+"/started", "shard-*")
+	return p.hasRaftLog() || p.hasMatch(replicasDir+"/started", "shard-*")
 }
 
-// hasTwice reports whether a small file or its second copy is in a subdirectory.
-func (p *probe) hasTwice(dir, name string) bool {
+// hasFileOrCopy reports whether a small file or its second copy is in a subdirectory.
+func (p *probe) hasFileOrCopy(dir, name string) bool {
 	return p.has(dir, name) || p.has(dir, name+diskio.CopySuffix)
 }
 
@@ -96,10 +96,10 @@ func checkPath(fsys vfs.FS, dir string) error {
 	p := probe{fsys: fsys, dir: dir}
 	var err error
 	switch parent := fsys.PathDir(dir); {
-	case p.hasTwice("", identityFile):
+	case p.hasFileOrCopy("", identityFile):
 	case p.has(archive.FileName(0)):
 		err = fmt.Errorf("%w: %s is a backup, not a data directory: restore it into an empty directory", base.ErrInvalid, dir)
-	case p.hasTwice(engineDir, identityFile):
+	case p.hasFileOrCopy(engineDir, identityFile):
 		err = fmt.Errorf("%w: %s is not a data directory, but %s is: specify that one, or an empty directory", base.ErrInvalid, dir, p.path(engineDir))
 	case slices.Contains([]string{engineDir, filesDir, raftDir, replicasDir}, fsys.PathBase(dir)) && isNode(fsys, parent):
 		err = fmt.Errorf("%w: %s is inside the data directory %s: specify that one, or an empty directory outside it", base.ErrInvalid, dir, parent)
@@ -107,18 +107,18 @@ func checkPath(fsys vfs.FS, dir string) error {
 	return p.verdict(err)
 }
 
-// checkWhole returns ErrCorrupt if a used directory has lost its identity or its Raft log. Without these, the node or its replicas
+// checkComplete returns ErrCorrupt if a used directory has lost its identity or its Raft log. Without these, the node or its replicas
 // would start as if they were new, and would drop their data and forget their votes.
-func checkWhole(fsys vfs.FS, dir string) error {
+func checkComplete(fsys vfs.FS, dir string) error {
 	p := probe{fsys: fsys, dir: dir}
 	var lost string
-	switch ran := p.hasTwice(filesDir, eventsFile); {
-	case !p.hasTwice("", identityFile):
-		hasVotes := p.hasTwice(filesDir, membershipFile) && p.hasRaftLog() // a member that still has its votes can fetch its data again
-		if p.hasLike(engineDir, "*.sst") || (ran || p.hasRaft()) && !hasVotes {
+	switch hasRun := p.hasFileOrCopy(filesDir, eventsFile); {
+	case !p.hasFileOrCopy("", identityFile):
+		hasVotes := p.hasFileOrCopy(filesDir, membershipFile) && p.hasRaftLog() // a member that still has its votes can fetch its data again
+		if p.hasMatch(engineDir, "*.sst") || (hasRun || p.hasRaft()) && !hasVotes {
 			lost = identityFile
 		}
-	case ran && p.hasTwice(filesDir, catalogFile) && !p.hasRaft():
+	case hasRun && p.hasFileOrCopy(filesDir, catalogFile) && !p.hasRaft():
 		id, err := readIdentity(fsys, dir)
 		if p.note(err); id.ClusterID != "" { // a standalone node may have a catalog left from a failed join
 			lost = "raft log"

@@ -16,11 +16,11 @@ import (
 // When ctx is canceled, a running export stops using from, even if its write is blocked, and release is called. Exports then fail with
 // the error that ended returns. The caller must call done, which calls release unless that has already happened.
 func Lend(ctx context.Context, from Source, release func(), ended func() error) (_ Source, done func()) {
-	s := &lentSource{from: from, ctx: ctx, ended: ended, turn: make(chan struct{}, 1)}
+	s := &lentSource{from: from, ctx: ctx, ended: ended, inUse: make(chan struct{}, 1)}
 	release = sync.OnceFunc(release)
 	takeBack := func() {
-		s.turn <- struct{}{}
-		defer func() { <-s.turn }()
+		s.inUse <- struct{}{}
+		defer func() { <-s.inUse }()
 		release()
 	}
 	stop := context.AfterFunc(ctx, takeBack)
@@ -31,32 +31,32 @@ type lentSource struct {
 	from  Source
 	ctx   context.Context
 	ended func() error
-	turn  chan struct{} // a semaphore, held while from is exporting or being released
+	inUse chan struct{} // a semaphore, held while from is exporting or being released
 }
 
 // Export implements Source. It returns only after the last write to w has returned.
 func (s *lentSource) Export(ctx context.Context, shard base.ShardID, w io.Writer) (StreamInfo, error) {
-	out := &leavingWriter{to: w, source: s}
+	out := &abandonableWriter{to: w, source: s}
 	defer out.wait()
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
+	s.inUse <- struct{}{}
+	defer func() { <-s.inUse }()
 	if s.ctx.Err() != nil {
 		return StreamInfo{}, s.ended()
 	}
 	return s.from.Export(ctx, shard, out)
 }
 
-// leavingWriter runs each write in the background, and abandons it when the context of its source is canceled.
-type leavingWriter struct {
-	to     io.Writer
-	source *lentSource
-	piece  []byte       // a copy of the data, because the caller may reuse its buffer while an abandoned write still runs
-	left   <-chan error // receives the result of the abandoned write; nil if there is none
+// abandonableWriter runs each write in the background, and abandons it when the context of its source is canceled.
+type abandonableWriter struct {
+	to        io.Writer
+	source    *lentSource
+	piece     []byte       // a copy of the data, because the caller may reuse its buffer while an abandoned write still runs
+	abandoned <-chan error // receives the result of the abandoned write; nil if there is none
 }
 
 // Write implements io.Writer.
-func (w *leavingWriter) Write(p []byte) (int, error) {
-	if w.left != nil {
+func (w *abandonableWriter) Write(p []byte) (int, error) {
+	if w.abandoned != nil {
 		return 0, w.source.ended()
 	}
 	w.piece = append(poison.Reset(w.piece), p...)
@@ -66,13 +66,13 @@ func (w *leavingWriter) Write(p []byte) (int, error) {
 	case err := <-written:
 		return n, err
 	case <-w.source.ctx.Done():
-		w.left = written
+		w.abandoned = written
 		return 0, w.source.ended()
 	}
 }
 
-func (w *leavingWriter) wait() {
-	if w.left != nil {
-		<-w.left
+func (w *abandonableWriter) wait() {
+	if w.abandoned != nil {
+		<-w.abandoned
 	}
 }

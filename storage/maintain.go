@@ -48,7 +48,7 @@ func (s *Store) maintain() {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	defer s.pace.End()
-	var asked chan struct{}
+	var request chan struct{}
 	var applied uint64 // Store.applied before the engine was last checked
 	settled := false   // true if the engine cannot change without a write or a wake-up of this goroutine
 	for {
@@ -57,9 +57,9 @@ func (s *Store) maintain() {
 			applied, settled = now, s.watchL0()
 		}
 		s.balanceCaches()
-		if asked != nil {
-			close(asked)
-			asked = nil
+		if request != nil {
+			close(request)
+			request = nil
 		}
 		pause.Reset(minCheckInterval)
 		select {
@@ -71,18 +71,18 @@ func (s *Store) maintain() {
 		case <-ticker.C:
 		case <-s.wake:
 			settled = false
-		case asked = <-s.look:
+		case request = <-s.checkRequests:
 		case <-s.stop:
 			return
 		}
 	}
 }
 
-// lookAgain waits for a new check of the free space, so that a task that starts right after space was freed is not rejected.
-func (s *Store) lookAgain(ctx context.Context) {
+// recheckDisk waits for a new check of the free space, so that a task that starts right after space was freed is not rejected.
+func (s *Store) recheckDisk(ctx context.Context) {
 	done := make(chan struct{})
 	select {
-	case s.look <- done:
+	case s.checkRequests <- done:
 		select {
 		case <-done:
 		case <-ctx.Done():
@@ -179,8 +179,8 @@ func (s *Store) watchL0() (settled bool) {
 	s.fs.Hold.Set(s.hold.update(now, m.Levels[:], s.cfg.MemTableBytes, s.full.Load() == nil))
 	slack := compactionSlack(&l0, s.cfg.MemTableBytes)
 	s.fs.Pace.SetSlack(slack)
-	rested := s.pace.restedSublevels(l0.Sublevels, slack, s.fs.Pace.CompactionRestedWithin(paceWindow))
-	if s.pace.Adapt(now, s.db, &l0, max(s.hold.extra, rested), s.cfg.MemTableBytes) {
+	fromPauses := s.pace.sublevelsFromPauses(l0.Sublevels, slack, s.fs.Pace.CompactionRestedWithin(paceWindow))
+	if s.pace.Adapt(now, s.db, &l0, max(s.hold.extra, fromPauses), s.cfg.MemTableBytes) {
 		s.cfg.Logger.Info("writes are waiting for compactions", "sublevels", l0.Sublevels)
 	}
 	return m.Flush.NumInProgress == 0 && m.Compact.NumInProgress == 0 && l0.Sublevels < compactSublevels-1

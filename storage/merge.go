@@ -151,7 +151,7 @@ func (ms *MergedScan) addMerged(ctx context.Context, sc *Scanner) (more bool, er
 	if err := ms.read(ctx, sc); err != nil {
 		return false, err
 	}
-	m.returned, more = m.complete(ms.req.MaxItems)
+	m.returned, more = m.countFinal(ms.req.MaxItems)
 	p.Expect(m.returned)
 	for _, s := range m.sorted[:m.returned] {
 		if err := p.AddKey(m.key(s)); err != nil {
@@ -432,9 +432,9 @@ func (m *merge) search(k sortKey, n, distance int) int {
 	return low
 }
 
-// complete returns how many entries at the front of sorted are final, which means that no unread record can precede them. The
+// countFinal returns how many entries at the front of sorted are final, which means that no unread record can precede them. The
 // count is at most limit, if that is positive. more is whether further items may follow.
-func (m *merge) complete(limit int) (count int, more bool) {
+func (m *merge) countFinal(limit int) (count int, more bool) {
 	count = len(m.sorted)
 	if limit > 0 {
 		count = min(count, limit)

@@ -96,7 +96,7 @@ func (o *Offline) Close() error {
 // CheckSpace returns ErrNoSpace if the disk of cfg.Dir has less than bytes free above its reserve. cfg.Dir need not exist.
 func CheckSpace(cfg Config, bytes int64) error {
 	cfg = cfg.withDefaults()
-	usage, err := cfg.FS.GetDiskUsage(existing(cfg.Dir))
+	usage, err := cfg.FS.GetDiskUsage(nearestExistingDir(cfg.Dir))
 	if err != nil {
 		return nil // the free space is unknown, so leave it to the writes to detect a full disk
 	}

@@ -46,7 +46,7 @@ func open(cfg Config, lock *diskio.DirLock, ballast *diskio.Ballast) (*Store, er
 		err = s.settleShards()
 	}
 	if err == nil {
-		mendIdentity(cfg, ballast)
+		repairIdentity(cfg, ballast)
 	}
 	if cause := s.fence.Err(); cause != nil {
 		err = cause
@@ -68,14 +68,14 @@ const readTimeout = time.Second
 
 func newStore(cfg Config, ballast *diskio.Ballast) *Store {
 	s := &Store{
-		replaceTurn: make(chan struct{}, 1),
+		replaceLock: make(chan struct{}, 1),
 		cfg:         cfg,
 		fence:       diskio.NewFence(),
 		ballast:     ballast,
 		gate:        newGate(),
 		wake:        make(chan struct{}, 1), flushing: make(chan struct{}, 1),
-		look: make(chan chan struct{}),
-		stop: make(chan struct{}),
+		checkRequests: make(chan chan struct{}),
+		stop:          make(chan struct{}),
 	}
 	guard := diskio.GuardConfig{
 		Fence: s.fence, WaitForSpace: true, SpaceInterval: diskPollInterval, OnWait: s.wakeMaintenance,
@@ -136,7 +136,7 @@ func (s *Store) start() {
 	s.tasks.Go(s.maintain)
 	s.tasks.Go(s.reclaim)
 	if !s.cfg.inMemory {
-		s.tasks.Go(s.patrol)
+		s.tasks.Go(s.runScrubber)
 	}
 	if s.cfg.OnFence != nil {
 		s.tasks.Go(s.notifyFence)

@@ -45,12 +45,12 @@ type pace struct {
 	stalls atomic.Int64
 
 	// Only the goroutine that calls Adapt uses the fields below.
-	depth     depth
-	rested    int32         // see restedSublevels
-	at        time.Time     // when the speed was last measured; zero if compactions had no backlog
-	compacted int64         // the total bytes that had been compacted out of L0 at that time
-	speed     float64       // the rate at which bytes leave L0, per second
-	measured  time.Duration // for how long the speed was measured, up to paceWindow
+	depth          depth
+	pauseSublevels int32         // see sublevelsFromPauses
+	at             time.Time     // when the speed was last measured; zero if compactions had no backlog
+	compacted      int64         // the total bytes that had been compacted out of L0 at that time
+	speed          float64       // the rate at which bytes leave L0, per second
+	measured       time.Duration // for how long the speed was measured, up to paceWindow
 }
 
 // Adapt updates the throttle from the state of L0, and reports whether a write stall has just begun. held is the number of
@@ -80,19 +80,19 @@ func compactionSlack(l0 *pebble.LevelMetrics, memTableBytes int64) float64 {
 	return (l0SlowFrom - depth) / (l0SlowFrom - compactSublevels)
 }
 
-// restedSublevels returns how many sublevels L0 has gained while compactions were deliberately pausing. These do not indicate
-// overload, and the speed measured during pauses is too low. restedLately is whether a compaction has paused within paceWindow.
-func (p *pace) restedSublevels(sublevels int32, slack float64, restedLately bool) int32 {
+// sublevelsFromPauses returns how many sublevels L0 has gained while compactions were deliberately pausing. These do not indicate
+// overload, and the speed measured during pauses is too low. pausedRecently is whether a compaction has paused within paceWindow.
+func (p *pace) sublevelsFromPauses(sublevels int32, slack float64, pausedRecently bool) int32 {
 	gained := max(sublevels-compactSublevels, compactSublevels)
 	switch {
-	case !restedLately:
-		p.rested = 0
+	case !pausedRecently:
+		p.pauseSublevels = 0
 	case slack > 0:
-		p.rested = gained
+		p.pauseSublevels = gained
 	default:
-		p.rested = min(max(p.rested, compactSublevels), gained)
+		p.pauseSublevels = min(max(p.pauseSublevels, compactSublevels), gained)
 	}
-	return p.rested
+	return p.pauseSublevels
 }
 
 // End ends a stall, so that waiting writes resume.

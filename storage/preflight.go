@@ -30,14 +30,14 @@ func Inspect(cfg Config) (*Inspection, error) {
 	}
 	id, err := readIdentity(in.cfg.FS, cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return in, errors.Join(checkPath(in.cfg.FS, cfg.Dir), checkWhole(in.cfg.FS, cfg.Dir))
+		return in, errors.Join(checkPath(in.cfg.FS, cfg.Dir), checkComplete(in.cfg.FS, cfg.Dir))
 	}
 	if err != nil {
 		in.Found = errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrInvalid) // the identity exists, but is corrupt or from a later release
 		return in, diskio.Typed("read "+identityFile, err)
 	}
 	in.Identity, in.Found = id, true
-	return in, errors.Join(id.Fits(cfg.NodeID, cfg.Shards), checkWhole(in.cfg.FS, cfg.Dir))
+	return in, errors.Join(id.Fits(cfg.NodeID, cfg.Shards), checkComplete(in.cfg.FS, cfg.Dir))
 }
 
 // CheckAlone returns the error that opening the directory as a standalone node would cause, or nil.

@@ -20,8 +20,8 @@ const (
 	minReclaimPause    = 500 * time.Millisecond
 	// A full disk is compacted only if the estimated garbage exceeds 1/minGarbageShare of the reserve.
 	minGarbageShare = 8
-	// snapshotPatience limits how long a compaction to free space waits for older snapshots, such as that of a backup, to be closed.
-	snapshotPatience = 10 * time.Minute
+	// snapshotWaitTimeout limits how long a compaction to free space waits for older snapshots, such as that of a backup, to be closed.
+	snapshotWaitTimeout = 10 * time.Minute
 )
 
 // reclaim is the goroutine that frees disk space while writes are rejected for lack of it. Deleted data frees its space only when
@@ -91,7 +91,7 @@ func (o *olderSnapshots) over(all *handles) bool {
 	defer all.Unlock()
 	o.open = slices.DeleteFunc(o.open, func(h handle) bool {
 		_, open := all.handles[h]
-		return !open || time.Since(o.since) > snapshotPatience
+		return !open || time.Since(o.since) > snapshotWaitTimeout
 	})
 	return len(o.open) == 0
 }

@@ -16,14 +16,14 @@ import (
 // the same disk, the export fails with ErrNoSpace when the free space falls to the reserve. A backup to another disk is not
 // restricted, because a full disk is a good reason to take one.
 func (s *Store) KeepReserve(from Source, dir string) Source {
-	if !diskio.SameDisk(s.cfg.Dir, existing(dir)) {
+	if !diskio.SameDisk(s.cfg.Dir, nearestExistingDir(dir)) {
 		return from
 	}
 	return reservedSource{from, s}
 }
 
-// existing returns dir if it exists, and otherwise its nearest existing ancestor.
-func existing(dir string) string {
+// nearestExistingDir returns dir if it exists, and otherwise its nearest existing ancestor.
+func nearestExistingDir(dir string) string {
 	dir = filepath.Clean(dir)
 	for {
 		if _, err := os.Stat(dir); err == nil || filepath.Dir(dir) == dir {
@@ -41,7 +41,7 @@ type reservedSource struct {
 // Export implements Source.
 func (s reservedSource) Export(ctx context.Context, shard base.ShardID, w io.Writer) (StreamInfo, error) {
 	if errors.Is(s.s.Writable(), base.ErrNoSpace) {
-		s.s.lookAgain(ctx)
+		s.s.recheckDisk(ctx)
 	}
 	return s.Source.Export(ctx, shard, reservedWriter{w, s.s})
 }

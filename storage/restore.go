@@ -241,9 +241,9 @@ func (s *Store) importBackup(ctx context.Context, a *archive.Archive, progress f
 	}
 	report := newReport(stageRestore, int64(len(m.Files)), total, progress)
 	var fault error // a failure of the new directory, not of the backup
-	sound := true
+	intact := true
 	err := a.Verify(ctx, func(f archive.File, r io.Reader) error {
-		if !sound {
+		if !intact {
 			return verifyStream(ctx, &m, f, r)
 		}
 		info, err := s.Import(ctx, f.Shard, r)
@@ -255,7 +255,7 @@ func (s *Store) importBackup(ctx context.Context, a *archive.Archive, progress f
 		case err == nil:
 			err = checkContents(f, info)
 		}
-		sound = err == nil
+		intact = err == nil
 		report.add(1, f.Bytes)
 		return err
 	})

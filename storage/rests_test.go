@@ -30,7 +30,7 @@ func TestRestsDoNotSlowWritesDown(t *testing.T) {
 		l0 := pebble.LevelMetrics{Sublevels: step.sublevels, TablesSize: step.memTables * memTable}
 		l0.TableBytesFlushed = uint64(l0.TablesSize)
 		slack := compactionSlack(&l0, memTable)
-		due := float64(l0.Sublevels - p.restedSublevels(l0.Sublevels, slack, step.restedLately))
+		due := float64(l0.Sublevels - p.sublevelsFromPauses(l0.Sublevels, slack, step.restedLately))
 		var delay int64
 		for range 3 {
 			now = now.Add(paceKnown)

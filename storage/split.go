@@ -82,16 +82,16 @@ type splitWriter struct {
 }
 
 // add writes the next entry of shard 0 to its new shard.
-func (w *splitWriter) add(phys, value []byte) error {
+func (w *splitWriter) add(engineKey, value []byte) error {
 	if w.ctx.Err() != nil {
 		return base.GivenUp(w.ctx)
 	}
-	w.read += int64(len(phys) + len(value))
+	w.read += int64(len(engineKey) + len(value))
 	if w.read-w.reported >= splitReportBytes {
 		w.plan.Progress(w.read)
 		w.reported = w.read
 	}
-	_, space, body, err := keyenc.SplitPrefix(phys)
+	_, space, body, err := keyenc.SplitPrefix(engineKey)
 	if err != nil {
 		return fmt.Errorf("%w: %w", base.ErrCorrupt, err)
 	}
@@ -105,7 +105,7 @@ func (w *splitWriter) add(phys, value []byte) error {
 	}
 	length := keyenc.EncodedPrimaryLen(encoded)
 	if length <= 0 {
-		return fmt.Errorf("%w: a key without a primary: %x", base.ErrCorrupt, phys)
+		return fmt.Errorf("%w: a key without a primary: %x", base.ErrCorrupt, engineKey)
 	}
 	w.primary = keyenc.AppendPrimary(poison.Reset(w.primary), encoded[:length])
 	if len(w.primary) == 0 {

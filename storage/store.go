@@ -73,12 +73,12 @@ type Store struct {
 	disk  atomic.Pointer[diskUsage] // result of the last check of the disk
 	steps atomic.Int64              // see ScanSteps
 
-	// wake triggers a check by the maintenance goroutine. So does a channel sent on look, which is closed after that check. Closing
-	// stop ends the goroutines in tasks.
-	wake  chan struct{}
-	look  chan chan struct{}
-	stop  chan struct{}
-	tasks sync.WaitGroup
+	// wake triggers a check by the maintenance goroutine. So does a channel sent on checkRequests, which is closed after that check.
+	// Closing stop ends the goroutines in tasks.
+	wake          chan struct{}
+	checkRequests chan chan struct{}
+	stop          chan struct{}
+	tasks         sync.WaitGroup
 
 	raising sync.Mutex   // held while the identity is rewritten with a higher format
 	raised  atomic.Int32 // features that were added to the format since the store was opened
@@ -88,7 +88,7 @@ type Store struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	replaceTurn chan struct{} // a semaphore, held while an import replaces a shard or DropShardIf runs
+	replaceLock chan struct{} // a semaphore, held while an import replaces a shard or DropShardIf runs
 }
 
 // handles tracks the open snapshots and scanners, so that Close can close those that callers have left open.
@@ -259,8 +259,8 @@ func (s *Store) DropShard(shard base.ShardID) error {
 
 // DropShardIf calls DropShard if wanted returns true. No import can replace a shard between the call of wanted and the deletion.
 func (s *Store) DropShardIf(shard base.ShardID, wanted func() (bool, error)) error {
-	s.replaceTurn <- struct{}{}
-	defer func() { <-s.replaceTurn }()
+	s.replaceLock <- struct{}{}
+	defer func() { <-s.replaceLock }()
 	if drop, err := wanted(); err != nil || !drop {
 		return err
 	}
@@ -411,19 +411,19 @@ func (s *Store) close() error {
 
 // closeWithin closes the engine. The engine of a fenced store is abandoned if it does not close in time, because it may have
 // panicked with its locks held.
-func (s *Store) closeWithin(patience time.Duration) error {
+func (s *Store) closeWithin(timeout time.Duration) error {
 	if s.fence.Err() == nil {
 		return s.closeEngine()
 	}
 	done := make(chan error, 1)
 	go func() { done <- s.closeEngine() }()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-done: // any error is a consequence of the fence, whose cause Close reports
 		return nil
 	case <-timer.C:
-		return fmt.Errorf("%w: the storage engine did not close within %v", base.ErrUnavailable, patience)
+		return fmt.Errorf("%w: the storage engine did not close within %v", base.ErrUnavailable, timeout)
 	}
 }
 

@@ -17,12 +17,12 @@ func ReadRecords(ctx context.Context, from io.Reader, fn func(base.Key, Record) 
 	if err != nil {
 		return StreamInfo{}, err
 	}
-	err = readEntries(ctx, sr, func(phys, value []byte) error {
-		_, space, _, err := keyenc.SplitPrefix(phys)
+	err = readEntries(ctx, sr, func(engineKey, value []byte) error {
+		_, space, _, err := keyenc.SplitPrefix(engineKey)
 		if err != nil || space != keyenc.SpaceRecord {
 			return err
 		}
-		_, key, err := keyenc.DecodeRecordKey(phys)
+		_, key, err := keyenc.DecodeRecordKey(engineKey)
 		if err != nil {
 			return err
 		}

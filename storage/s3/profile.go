@@ -72,8 +72,8 @@ func (p profile) assumesRole() bool {
 
 func (p profile) runsProcess() bool { return p.settings["credential_process"] != "" && !p.hasKeys() }
 
-// own returns the provider of the profile's own credentials, ignoring any role.
-func (p profile) own() credentials.Provider {
+// ownProvider returns the provider of the profile's own credentials, ignoring any role.
+func (p profile) ownProvider() credentials.Provider {
 	switch {
 	case p.runsProcess():
 		return &processProvider{command: p.settings["credential_process"]}
@@ -91,7 +91,7 @@ func (p profile) own() credentials.Provider {
 // fromProfile returns the credentials of a profile. depth is the number of source_profile settings that led to it.
 func (c *credentialChain) fromProfile(cc *credentials.CredContext, p profile, depth int) (credentials.Provider, credentials.Value, error) {
 	if !p.assumesRole() {
-		return fromOwn(cc, p)
+		return ownCredentials(cc, p)
 	}
 	var value credentials.Value
 	source, err := c.roleProvider(cc, p, depth)
@@ -107,9 +107,9 @@ func (c *credentialChain) fromProfile(cc *credentials.CredContext, p profile, de
 	return source, value, nil
 }
 
-// fromOwn returns the profile's own credentials, ignoring any role.
-func fromOwn(cc *credentials.CredContext, p profile) (credentials.Provider, credentials.Value, error) {
-	source := p.own()
+// ownCredentials returns the profile's own credentials, ignoring any role.
+func ownCredentials(cc *credentials.CredContext, p profile) (credentials.Provider, credentials.Value, error) {
+	source := p.ownProvider()
 	value, err := source.RetrieveWithCredContext(cc)
 	_, unreadable := errors.AsType[*fs.PathError](err)
 	switch {
@@ -169,7 +169,7 @@ func (c *credentialChain) roleCaller(cc *credentials.CredContext, p profile, dep
 	case name != "":
 		next := readProfile(name)
 		if name == p.name || next.hasKeys() {
-			return fromOwn(cc, next)
+			return ownCredentials(cc, next)
 		}
 		return c.fromProfile(cc, next, depth+1)
 	case source == "Ec2InstanceMetadata", source == "EcsContainer":

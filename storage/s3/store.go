@@ -51,7 +51,7 @@ func New(c Config) (*Store, error) {
 		AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken, SignerType: credentials.SignatureV4,
 	}}
 	opts := &minio.Options{
-		Creds: credentials.New(s.credentials), Secure: endpoint.Scheme == "https", Transport: wholeResponses{transport},
+		Creds: credentials.New(s.credentials), Secure: endpoint.Scheme == "https", Transport: bufferingTransport{transport},
 		Region: cmp.Or(c.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 	}
 	s.credentials.region = opts.Region

@@ -42,12 +42,12 @@ func newTransport(caFile string) (*http.Transport, error) {
 	}, nil
 }
 
-// wholeResponses reads each response completely, within attemptTimeout. The SDK then retries a stalled or truncated response in the
+// bufferingTransport reads each response completely, within attemptTimeout. The SDK then retries a stalled or truncated response in the
 // same way as a request that got no response.
-type wholeResponses struct{ next http.RoundTripper }
+type bufferingTransport struct{ next http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.
-func (w wholeResponses) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w bufferingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), attemptTimeout)
 	defer cancel()
 	response, err := w.next.RoundTrip(r.WithContext(ctx))

@@ -278,8 +278,8 @@ func TestForgedNamesStayInside(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	forged := bytes.Replace(data[:len(data)-sealBytes], []byte(`"shard-0000.stream"`), []byte(`"../secret"`), 1)
-	if err := os.WriteFile(path, seal(forged), 0o600); err != nil {
+	forged := bytes.Replace(data[:len(data)-checksumBytes], []byte(`"shard-0000.stream"`), []byte(`"../secret"`), 1)
+	if err := os.WriteFile(path, appendChecksum(forged), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := verify(t, dir); !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(), "../secret") {

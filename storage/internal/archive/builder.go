@@ -208,14 +208,14 @@ func (b *Builder) Commit(m Manifest) error {
 		return err
 	}
 	// The directory entries of the files must be durable before that of the manifest.
-	if err := b.syncNames(); err != nil {
+	if err := b.syncDir(); err != nil {
 		return err
 	}
 	b.names = append(b.names, manifestTemp, ManifestName)
 	if err := b.replaceManifest(data); err != nil {
 		return err
 	}
-	if err := b.syncNames(); err != nil {
+	if err := b.syncDir(); err != nil {
 		return err
 	}
 	for _, name := range b.names {
@@ -230,7 +230,7 @@ func (b *Builder) Commit(m Manifest) error {
 // Bytes returns the size of the files of a committed backup.
 func (b *Builder) Bytes() int64 { return b.bytes }
 
-// replaceManifest atomically replaces the manifest with data. A call of syncNames then makes that durable.
+// replaceManifest atomically replaces the manifest with data. A call of syncDir then makes that durable.
 func (b *Builder) replaceManifest(data []byte) error {
 	err := b.writeManifest(data)
 	if err == nil {
@@ -245,8 +245,8 @@ func (b *Builder) replaceManifest(data []byte) error {
 	return nil
 }
 
-// syncNames syncs the directory, which makes its entries durable.
-func (b *Builder) syncNames() error { return b.fault(".", diskio.SyncDir(diskio.OS(), b.dir)) }
+// syncDir syncs the directory, which makes its entries durable.
+func (b *Builder) syncDir() error { return b.fault(".", diskio.SyncDir(diskio.OS(), b.dir)) }
 
 func (b *Builder) writeManifest(data []byte) error {
 	out, err := b.create(b.root, manifestTemp)

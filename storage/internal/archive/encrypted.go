@@ -44,7 +44,7 @@ func (m *encryptedManifest) encode() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	data := seal(bytes.TrimSuffix(body, []byte("\n}")))
+	data := appendChecksum(bytes.TrimSuffix(body, []byte("\n}")))
 	if len(data) > MaxManifestBytes {
 		return nil, fmt.Errorf("%w: manifest of %d bytes", base.ErrTooLarge, len(data))
 	}
@@ -69,7 +69,7 @@ func encryptManifest(m *Manifest, manifest, key []byte, keys Keys) ([]byte, erro
 
 // decodeEncrypted decodes the manifest of an encrypted backup. It returns nil if the backup is not encrypted.
 func decodeEncrypted(data []byte) (*encryptedManifest, error) {
-	body, err := unseal(data)
+	body, err := stripChecksum(data)
 	if err != nil {
 		return nil, err
 	}
@@ -174,8 +174,8 @@ func changeKeys(dir string, unwrap Unwrap, rewrap func(key []byte, old Keys) (Ke
 	b := &Builder{dir: a.dir, root: a.root, create: createFile}
 	// The temporary manifest is created exclusively, so it acts as a lock against concurrent calls. Remove it only if it is stale.
 	if left, err := a.root.Stat(manifestTemp); err == nil {
-		if time.Since(left.ModTime()).Abs() < rekeyTime {
-			return fmt.Errorf("%w: backup %s is being rekeyed, or was moments ago; retry in %v", base.ErrUnavailable, a.dir, rekeyTime)
+		if time.Since(left.ModTime()).Abs() < staleManifestAge {
+			return fmt.Errorf("%w: backup %s is being rekeyed, or was moments ago; retry in %v", base.ErrUnavailable, a.dir, staleManifestAge)
 		}
 		if err := a.root.Remove(manifestTemp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return b.fault(manifestTemp, err)
@@ -190,7 +190,7 @@ func changeKeys(dir string, unwrap Unwrap, rewrap func(key []byte, old Keys) (Ke
 	if err := b.replaceManifest(rekeyed); err != nil {
 		return err
 	}
-	if err := b.syncNames(); err != nil {
+	if err := b.syncDir(); err != nil {
 		return &base.Error{Outcome: base.OutcomeUnknown, Shard: -1, Err: fmt.Errorf("%w; keep both the old and new keys, and retry with both", err)}
 	}
 	return nil
@@ -200,5 +200,5 @@ func errChanged(dir string) error {
 	return fmt.Errorf("%w: another call has changed backup %s, so this one changed nothing; retry", base.ErrUnavailable, dir)
 }
 
-// rekeyTime is the age from which a temporary manifest counts as left over from a failed attempt.
-const rekeyTime = 5 * time.Minute
+// staleManifestAge is the age from which a temporary manifest counts as left over from a failed attempt.
+const staleManifestAge = 5 * time.Minute

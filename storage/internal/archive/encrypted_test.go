@@ -79,11 +79,11 @@ func TestEncryptedManifestGolden(t *testing.T) {
 func FuzzEncryptedManifest(f *testing.F) {
 	data := newEncrypted(f)
 	f.Add(data, false)
-	f.Add(data[:len(data)-sealBytes], true)
+	f.Add(data[:len(data)-checksumBytes], true)
 	f.Add([]byte(`{"format": 2, "key": "AQ==", "sealed": "", "others": [{}, {"node": "a", "wrapped": "Ag==", "sealed": "AA=="}]`), true)
 	f.Fuzz(func(t *testing.T, data []byte, sealed bool) {
 		if sealed {
-			data = seal(data)
+			data = appendChecksum(data)
 		}
 		for _, keys := range []testkit.Keys{1, 2} {
 			if _, _, err := decryptManifest(data, unwrapWith(t, keys)); err != nil && !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrInvalid) {

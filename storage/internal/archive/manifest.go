@@ -111,9 +111,9 @@ func isDigest(s string) bool {
 // Every manifest, in this and all later versions, ends with the SHA-256 of all preceding bytes, between these two strings. This
 // suffix also closes the JSON object, so the whole file is valid JSON.
 const (
-	sealStart = ",\n  \"checksum\": \"sha256:"
-	sealEnd   = "\"\n}\n"
-	sealBytes = len(sealStart) + 2*sha256.Size + len(sealEnd)
+	checksumStart = ",\n  \"checksum\": \"sha256:"
+	checksumEnd   = "\"\n}\n"
+	checksumBytes = len(checksumStart) + 2*sha256.Size + len(checksumEnd)
 )
 
 // Encode returns the bytes of the manifest file.
@@ -125,23 +125,23 @@ func (m *Manifest) Encode() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", base.ErrInvalid, err)
 	}
-	data := seal(bytes.TrimSuffix(body, []byte("\n}")))
+	data := appendChecksum(bytes.TrimSuffix(body, []byte("\n}")))
 	if len(data) > MaxManifestBytes {
 		return nil, fmt.Errorf("%w: manifest of %d bytes", base.ErrTooLarge, len(data))
 	}
 	return data, nil
 }
 
-// seal appends the checksum suffix to the body of a manifest.
-func seal(body []byte) []byte {
+// appendChecksum appends the checksum suffix to the body of a manifest.
+func appendChecksum(body []byte) []byte {
 	sum := sha256.Sum256(body)
-	return fmt.Appendf(bytes.Clone(body), "%s%x%s", sealStart, sum, sealEnd)
+	return fmt.Appendf(bytes.Clone(body), "%s%x%s", checksumStart, sum, checksumEnd)
 }
 
 // DecodeManifest decodes and checks a manifest file. The error wraps ErrCorrupt if any byte differs from what Encode wrote, and
 // ErrInvalid if the manifest is intact but has a different version.
 func DecodeManifest(data []byte) (Manifest, error) {
-	body, err := unseal(data)
+	body, err := stripChecksum(data)
 	if err != nil {
 		return Manifest{}, err
 	}
@@ -172,16 +172,16 @@ func DecodeManifest(data []byte) (Manifest, error) {
 	return m, nil
 }
 
-// unseal verifies the checksum at the end of a manifest file, and returns the bytes before it.
-func unseal(data []byte) ([]byte, error) {
+// stripChecksum verifies the checksum at the end of a manifest file, and returns the bytes before it.
+func stripChecksum(data []byte) ([]byte, error) {
 	switch {
 	case len(data) > MaxManifestBytes:
 		return nil, corrupt("more than %d bytes", MaxManifestBytes)
-	case len(data) < sealBytes || !bytes.HasSuffix(data, []byte(sealEnd)):
+	case len(data) < checksumBytes || !bytes.HasSuffix(data, []byte(checksumEnd)):
 		return nil, corrupt("it does not end with its checksum: truncated or edited")
 	}
-	body, end := data[:len(data)-sealBytes], data[len(data)-sealBytes:]
-	if !bytes.Equal(seal(body)[len(body):], end) {
+	body, end := data[:len(data)-checksumBytes], data[len(data)-checksumBytes:]
+	if !bytes.Equal(appendChecksum(body)[len(body):], end) {
 		return nil, corrupt("its checksum does not match: edited or corrupt")
 	}
 	return body, nil

@@ -107,7 +107,7 @@ func TestManifestEveryEdit(t *testing.T) {
 // is not a manifest is still refused.
 func TestManifestForged(t *testing.T) {
 	sound := string(encodeManifest(t, testManifest(2)))
-	body := sound[:len(sound)-sealBytes]
+	body := sound[:len(sound)-checksumBytes]
 	for _, c := range []struct {
 		name, old, new string
 		want           error
@@ -141,14 +141,14 @@ func TestManifestForged(t *testing.T) {
 			if edited == body {
 				t.Fatalf("the manifest has no %q", c.old)
 			}
-			_, err := DecodeManifest(seal([]byte(edited)))
+			_, err := DecodeManifest(appendChecksum([]byte(edited)))
 			if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
 				t.Fatalf("got %v, want %v that says %q", err, c.want, c.says)
 			}
 		})
 	}
 	for _, text := range []string{"", "null", "[]", "{", `{"format": 1}`, "1", `"x"`} {
-		if _, err := DecodeManifest(seal([]byte(text))); err == nil {
+		if _, err := DecodeManifest(appendChecksum([]byte(text))); err == nil {
 			t.Errorf("%q was taken for a manifest", text)
 		}
 	}
@@ -177,14 +177,14 @@ func FuzzManifest(f *testing.F) {
 	for _, shards := range []int{1, 3} {
 		data := encodeManifest(f, testManifest(shards))
 		f.Add(data, false)
-		f.Add(data[:len(data)-sealBytes], true)
+		f.Add(data[:len(data)-checksumBytes], true)
 		f.Add(data[:len(data)/2], true)
 	}
 	f.Add([]byte(`{"format": 1, "files": [{"name": "../x"}]`), true)
 	f.Add([]byte(`{"a":{"a":[{"a":1,"a":2}]}`), true)
 	f.Fuzz(func(t *testing.T, data []byte, sealed bool) {
 		if sealed {
-			data = seal(data)
+			data = appendChecksum(data)
 		}
 		m, err := DecodeManifest(data)
 		if err != nil {

@@ -122,8 +122,8 @@ func AppendChangeBound(buf []byte, shard base.ShardID, version base.Version) []b
 }
 
 // DecodeChangeKey splits the engine key of a change. The key's strings are copies.
-func DecodeChangeKey(phys []byte) (version base.Version, key base.Key, err error) {
-	version, bound, err := SplitChangeKey(phys)
+func DecodeChangeKey(engineKey []byte) (version base.Version, key base.Key, err error) {
+	version, bound, err := SplitChangeKey(engineKey)
 	if err != nil {
 		return 0, base.Key{}, err
 	}
@@ -132,8 +132,8 @@ func DecodeChangeKey(phys []byte) (version base.Version, key base.Key, err error
 }
 
 // SplitChangeKey is like DecodeChangeKey, but copies nothing, and returns the key in the encoding of AppendBound.
-func SplitChangeKey(phys []byte) (version base.Version, bound []byte, err error) {
-	_, space, body, err := SplitPrefix(phys)
+func SplitChangeKey(engineKey []byte) (version base.Version, bound []byte, err error) {
+	_, space, body, err := SplitPrefix(engineKey)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -176,16 +176,16 @@ func appendKey(buf []byte, key base.Key) []byte {
 }
 
 // Shard returns the shard of an engine key, which must be at least as long as the prefix.
-func Shard(phys []byte) base.ShardID {
-	return base.ShardID(binary.BigEndian.Uint16(phys))
+func Shard(engineKey []byte) base.ShardID {
+	return base.ShardID(binary.BigEndian.Uint16(engineKey))
 }
 
 // SplitPrefix splits an engine key into shard, space and rest.
-func SplitPrefix(phys []byte) (base.ShardID, Space, []byte, error) {
-	if len(phys) < PrefixLen {
-		return 0, 0, nil, fmt.Errorf("%w: %d bytes, shorter than the prefix", ErrMalformed, len(phys))
+func SplitPrefix(engineKey []byte) (base.ShardID, Space, []byte, error) {
+	if len(engineKey) < PrefixLen {
+		return 0, 0, nil, fmt.Errorf("%w: %d bytes, shorter than the prefix", ErrMalformed, len(engineKey))
 	}
-	return Shard(phys), Space(phys[2]), phys[PrefixLen:], nil
+	return Shard(engineKey), Space(engineKey[2]), engineKey[PrefixLen:], nil
 }
 
 // EncodedPrimaryLen returns the length of the encoded primary and its terminator at the start of body, which is a record's engine
@@ -223,8 +223,8 @@ func AppendPrimary(buf, encoded []byte) []byte {
 }
 
 // DecodeRecordKey splits a record's engine key. The key's strings are copies.
-func DecodeRecordKey(phys []byte) (base.ShardID, base.Key, error) {
-	shard, space, body, err := SplitPrefix(phys)
+func DecodeRecordKey(engineKey []byte) (base.ShardID, base.Key, error) {
+	shard, space, body, err := SplitPrefix(engineKey)
 	if err != nil {
 		return 0, base.Key{}, err
 	}
@@ -237,8 +237,8 @@ func DecodeRecordKey(phys []byte) (base.ShardID, base.Key, error) {
 
 // DecodeExpiryKey splits the engine key of an expiry entry. The key's
 // strings are copies.
-func DecodeExpiryKey(phys []byte) (shard base.ShardID, at uint64, key base.Key, err error) {
-	shard, space, body, err := SplitPrefix(phys)
+func DecodeExpiryKey(engineKey []byte) (shard base.ShardID, at uint64, key base.Key, err error) {
+	shard, space, body, err := SplitPrefix(engineKey)
 	if err != nil {
 		return 0, 0, base.Key{}, err
 	}

@@ -103,8 +103,8 @@ func (x *index) init(maxBuckets int) {
 
 func (x *index) allocated() int { return x.pageBytes + cap(x.pages)*sliceBytes }
 
-// mostAllocated returns the approximate memory size of the index at its maximum number of buckets.
-func (x *index) mostAllocated() int {
+// maxAllocated returns the approximate memory size of the index at its maximum number of buckets.
+func (x *index) maxAllocated() int {
 	return x.maxBuckets*bucketBytes + (x.maxBuckets/pageBuckets+1)*sliceBytes
 }
 

@@ -46,8 +46,8 @@ func (q *queue) init(limit int) {
 	*q = queue{largestPage: max(min(4*aboutRoot, limit/pageShare, maxPageBytes), 1)}
 }
 
-// suit sets the size of future pages to suit the given number of live bytes.
-func (q *queue) suit(live int) {
+// choosePageSize sets the size of future pages to suit the given number of live bytes.
+func (q *queue) choosePageSize(live int) {
 	powerOfTwo := 1 << (bits.Len(uint(max(live/pageShare, minPageBytes))) - 1)
 	q.pageSize = min(powerOfTwo, q.largestPage)
 }
@@ -60,8 +60,8 @@ func (q *queue) allocated() int { return q.pageBytes + q.tableBytes() }
 // overhead returns how much more than its length the queue may have to allocate.
 func (q *queue) overhead() int { return 2*q.largestPage + q.tableBytes() }
 
-// mostOverhead returns the approximate overhead of a queue that has reached its limit.
-func (q *queue) mostOverhead(limit int) int {
+// maxOverhead returns the approximate overhead of a queue that has reached its limit.
+func (q *queue) maxOverhead(limit int) int {
 	return 2*q.largestPage + 2*(limit/q.largestPage)*sliceBytes
 }
 
@@ -134,8 +134,8 @@ func (q *queue) rotate(n int) position {
 	return at
 }
 
-// seal truncates the newest page to its used part, so that the page is freed as soon as its current contents are removed.
-func (q *queue) seal() {
+// truncateNewestPage truncates the newest page to its used part, so that the page is freed as soon as its current contents are removed.
+func (q *queue) truncateNewestPage() {
 	if q.free == 0 {
 		return
 	}

@@ -19,7 +19,7 @@ func TestQueueAgainstAModel(t *testing.T) {
 	q.first = pageNumberMask - 100
 	var model []piece
 	for step := range 3000 {
-		q.suit(1 << (10 + step/50%8))
+		q.choosePageSize(1 << (10 + step/50%8))
 		switch choice := rng.IntN(10); {
 		case choice < 4 || len(model) == 0:
 			data := make([]byte, 1+rng.IntN(1<<rng.IntN(14)))
@@ -36,7 +36,7 @@ func TestQueueAgainstAModel(t *testing.T) {
 		case choice < 9:
 			model = append(model[1:], piece{q.rotate(len(model[0].data)), model[0].data})
 		default:
-			q.seal()
+			q.truncateNewestPage()
 			q.trim(rng.IntN(1 << 18))
 		}
 		next := q.start()
@@ -52,7 +52,7 @@ func TestQueueAgainstAModel(t *testing.T) {
 		t.Error("the page numbers have not wrapped around")
 	}
 	q.discard(q.length)
-	q.seal()
+	q.truncateNewestPage()
 	q.trim(0)
 	if q.pages != 0 || q.pageBytes != 0 {
 		t.Errorf("an empty queue counts %d pages and %d bytes", q.pages, q.pageBytes)

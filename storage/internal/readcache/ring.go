@@ -83,7 +83,7 @@ func (r *ring) capacity() int { return r.limit - r.index.allocated() - r.queue.o
 
 // minCapacity returns the capacity of a ring that is full of small records.
 func (r *ring) minCapacity() int {
-	return r.limit - r.index.mostAllocated() - r.queue.mostOverhead(r.limit)
+	return r.limit - r.index.maxAllocated() - r.queue.maxOverhead(r.limit)
 }
 
 // find returns the slot and the header of a live record, or nil, and positions the cursor value at the record's value. The header
@@ -144,9 +144,9 @@ func (r *ring) set(a address, head records.Head, value []byte, insert bool) {
 		old.write(value)
 	default:
 		reads := s.reads()
-		died := r.drop(s)
-		died += r.add(a, head, value, reads)
-		r.shrink(died)
+		deadBytes := r.drop(s)
+		deadBytes += r.add(a, head, value, reads)
+		r.shrink(deadBytes)
 	}
 }
 
@@ -158,9 +158,9 @@ func (r *ring) remove(a address) int64 {
 	if s == nil {
 		return 0
 	}
-	died := r.drop(s)
-	r.shrink(died)
-	return int64(died)
+	deadBytes := r.drop(s)
+	r.shrink(deadBytes)
+	return int64(deadBytes)
 }
 
 // removeIf removes the live records for which stale returns true, and returns their total size.
@@ -171,7 +171,7 @@ func (r *ring) removeIf(stale func(base.ShardID, base.Key) bool) int64 {
 		return 0
 	}
 	var buffer header
-	died := 0
+	deadBytes := 0
 	c := r.queue.at(r.queue.start())
 	for left := r.queue.length; left > 0; {
 		at := c.position()
@@ -185,11 +185,11 @@ func (r *ring) removeIf(stale func(base.ShardID, base.Key) bool) int64 {
 		secondary := c.text(h.secondaryBytes())
 		c.skip(h.valueBytes())
 		if stale(h.shard(), base.K(primary, secondary)) {
-			died += r.drop(r.index.bucket(h.hash()).slotOf(at))
+			deadBytes += r.drop(r.index.bucket(h.hash()).slotOf(at))
 		}
 	}
-	r.shrink(died)
-	return int64(died)
+	r.shrink(deadBytes)
+	return int64(deadBytes)
 }
 
 // drop frees a slot, marks its record as dead, and returns the record's size.
@@ -216,7 +216,7 @@ func (r *ring) forget(s *slot, size int) {
 
 // add appends a record that is not in the ring, unless it would take more than half of the ring. If its bucket is full, the record
 // replaces another one, whose size add returns.
-func (r *ring) add(a address, head records.Head, value []byte, reads int) (died int) {
+func (r *ring) add(a address, head records.Head, value []byte, reads int) (deadBytes int) {
 	size := headerBytes + a.key.Bytes() + len(value)
 	if size > r.minCapacity()/2 {
 		return 0
@@ -227,9 +227,9 @@ func (r *ring) add(a address, head records.Head, value []byte, reads int) (died 
 	}
 	s := r.index.bucket(a.hash).coldest()
 	if !s.empty() {
-		died = r.drop(s)
+		deadBytes = r.drop(s)
 	}
-	r.queue.suit(r.bytes + size)
+	r.queue.choosePageSize(r.bytes + size)
 	r.makeRoom(size)
 
 	var h header
@@ -243,7 +243,7 @@ func (r *ring) add(a address, head records.Head, value []byte, reads int) (died 
 	s.set(a.hash, reads, at)
 	r.items++
 	r.bytes += size
-	return died
+	return deadBytes
 }
 
 func (r *ring) hashAt(at position) uint64 {
@@ -294,14 +294,14 @@ func (r *ring) sweepOne(aging int) int {
 // sparse reports whether the ring needs compaction.
 func (r *ring) sparse() bool { return 100*int64(r.bytes) < minLivePercent*int64(r.queue.length) }
 
-// shrink frees memory after records with a total size of died have been dropped. Its work is proportional to that size.
-func (r *ring) shrink(died int) {
-	r.queue.suit(r.bytes)
-	for due := compactionPace * int64(died); due > 0 && r.sparse(); {
+// shrink frees memory after records with a total size of deadBytes have been dropped. Its work is proportional to that size.
+func (r *ring) shrink(deadBytes int) {
+	r.queue.choosePageSize(r.bytes)
+	for due := compactionPace * int64(deadBytes); due > 0 && r.sparse(); {
 		due -= int64(r.sweepOne(0))
 	}
 	enough := max(indexSlack*r.items, r.index.minBuckets)
-	for due := died / headerBytes * indexSlack; due > 0 && r.index.buckets > enough; due-- {
+	for due := deadBytes / headerBytes * indexSlack; due > 0 && r.index.buckets > enough; due-- {
 		r.work += recordWork
 		r.index.merge()
 	}
@@ -312,7 +312,7 @@ func (r *ring) shrink(died int) {
 	}
 	// After the compaction above, only one cause remains: the records fit in a few pages, which were sized for many more records.
 	// Move them to smaller pages.
-	r.queue.seal()
+	r.queue.truncateNewestPage()
 	for left := r.queue.length; left > 0; {
 		left -= r.sweepOne(0)
 	}

@@ -112,8 +112,8 @@ func (p *Page) Expect(n int) {
 }
 
 // AddKey decodes the key of the next item.
-func (p *Page) AddKey(phys []byte) error {
-	body := phys[keyenc.PrefixLen:]
+func (p *Page) AddKey(engineKey []byte) error {
+	body := engineKey[keyenc.PrefixLen:]
 	if n := len(p.keyArenas); len(p.keys) >= (n+1)*arenaBytes {
 		p.keyArenas = append(p.keyArenas, len(p.keys))
 		p.encoded = poison.Reset(p.encoded) // repeat the primary, because a key cannot span two strings

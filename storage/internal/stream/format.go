@@ -34,11 +34,11 @@ const maxBlockBytes = targetBlockBytes + MaxKeyBytes + MaxValueBytes + 2*binary.
 // These are the sizes of the fixed parts. Bytes 0..9 and 40..47 of the header keep their meaning in all future versions, so that a
 // reader can distinguish a newer version from corruption.
 const (
-	headerBytes  = 48
-	digestedHead = 32 // how much of the header the digest covers
-	frameBytes   = 32
-	trailerBytes = 8 + 8 + 4 + digestBytes
-	digestBytes  = 32
+	headerBytes         = 48
+	digestedHeaderBytes = 32 // how much of the header the digest covers
+	frameBytes          = 32
+	trailerBytes        = 8 + 8 + 4 + digestBytes
+	digestBytes         = 32
 )
 
 // HeaderBytes is the length of the header, the only part of a stream that depends on when it was written.
@@ -86,7 +86,7 @@ func appendHeader(buf []byte, h Header) []byte {
 	buf = binary.BigEndian.AppendUint16(buf, h.DataFormat)
 	buf = binary.BigEndian.AppendUint16(buf, uint16(h.Shard))
 	buf = binary.BigEndian.AppendUint16(buf, h.Shards)
-	buf = append(buf, make([]byte, digestedHead-16)...) // reserved
+	buf = append(buf, make([]byte, digestedHeaderBytes-16)...) // reserved
 	buf = binary.BigEndian.AppendUint64(buf, h.Created)
 	return binary.BigEndian.AppendUint64(buf, xxhash.Sum64(buf[start:]))
 }
@@ -103,7 +103,7 @@ func decodeHeader(buf []byte) (Header, error) {
 	if v := binary.BigEndian.Uint16(buf[8:]); v != FormatVersion {
 		return Header{}, at.invalid("stream format %d, only %d is supported", v, FormatVersion)
 	}
-	for _, b := range buf[16:digestedHead] {
+	for _, b := range buf[16:digestedHeaderBytes] {
 		if b != 0 {
 			return Header{}, at.corrupt("a reserved byte is not zero")
 		}

@@ -64,7 +64,7 @@ func FuzzBlock(f *testing.F) {
 // info.
 func appendSealedTrailer(data []byte, info Info) []byte {
 	digest := sha256.New()
-	digest.Write(data[:digestedHead])
+	digest.Write(data[:digestedHeaderBytes])
 	digest.Write(data[headerBytes:])
 	info.Digest = contentDigest(digest, &info)
 	trailer := appendTrailer(nil, &info)

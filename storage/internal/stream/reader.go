@@ -44,7 +44,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 		return nil, err
 	}
 	sr.info.Header = h
-	sr.digest.Write(head[:digestedHead])
+	sr.digest.Write(head[:digestedHeaderBytes])
 	return sr, nil
 }
 

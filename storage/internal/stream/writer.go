@@ -44,7 +44,7 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 		block:  make([]byte, 0, targetBlockBytes+targetBlockBytes/8),
 	}
 	head := appendHeader(nil, h)
-	sw.digest.Write(head[:digestedHead])
+	sw.digest.Write(head[:digestedHeaderBytes])
 	return sw, sw.write(head)
 }
 
