@@ -47,7 +47,7 @@ func (s *Store) reclaim() {
 		began := time.Now()
 		if disk := s.disk.Load(); s.full.Load() != nil && disk != nil {
 			if err := s.freeSpace(ctx, disk, &older); err != nil && ctx.Err() == nil {
-				s.cfg.Logger.Warn("free space on a full disk", "error", err)
+				s.cfg.Logger.Warn("failed to free space on a full disk", "error", err)
 			}
 		} else {
 			older = olderSnapshots{} // the next full disk starts with a new set of snapshots
@@ -55,7 +55,7 @@ func (s *Store) reclaim() {
 				_, flushed = s.Flush(ctx), time.Now() // a failure trips the fence
 			}
 			if err := cmp.Or(s.flushWasted(ctx, &garbage), s.collectGarbage(ctx, &garbage)); err != nil && ctx.Err() == nil {
-				s.cfg.Logger.Warn("reclaim the space of deleted data", "error", err)
+				s.cfg.Logger.Warn("failed to reclaim the space of deleted data", "error", err)
 			}
 			began = time.Now() // these tasks pace themselves
 		}
