@@ -117,7 +117,7 @@ func (s *Service) askWithRetries(ctx context.Context, q *query) (*answer, error)
 		if !errors.Is(err, base.ErrUnavailable) || !backoff.Sleep(ctx, backoff.Delay(time.Millisecond, maxMarkDelay, failures)) {
 			return a, err
 		}
-		q.current = true // the next replica may be behind the one that the caller has read
+		q.current = true // the retry may reach a replica that lags behind the one that the caller has read
 	}
 }
 

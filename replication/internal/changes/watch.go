@@ -254,7 +254,8 @@ func (w *watch) pass() (idle, caughtUp bool, err error) {
 	return idle, caughtUp, err
 }
 
-// startLagClock is for a watch that has caught up. It makes the time that the caller spends on the next events count for Stats.Behind.
+// startLagClock makes the time from now on count as lag in Stats.Behind. A watch that has caught up calls it before it yields more
+// events, so that a caller which is slow to consume them shows as lagging.
 func (w *watch) startLagClock() { w.reporting.Store(uint64(base.VersionAt(w.s.cfg.Reader.Now()))) }
 
 // begin subscribes to the groups of the range. A watch without a cursor starts with the changes that come after the call.

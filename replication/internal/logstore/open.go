@@ -254,7 +254,8 @@ func checkFormat(fsys vfs.FS, dir string) (fresh bool, err error) {
 	return false, diskio.Typed("read "+formatFile, err)
 }
 
-// repairFormat rewrites the format file and its copy if one of them is missing or corrupt. It ignores errors, since one intact file is enough.
+// repairFormat rewrites the format file and its copy if one of them is missing or corrupt. It ignores errors, since one intact file
+// is enough.
 func repairFormat(fsys vfs.FS, dir string) {
 	path := fsys.PathJoin(dir, formatFile)
 	if file, err := diskio.ReadTwice(fsys, path, maxFormatBytes, decodeFormat); err == nil && !file.Same() {

@@ -12,7 +12,8 @@ import (
 // Without them, a leader would send a snapshot to each node that was stopped a moment before the
 // others, instead of a few entries.
 //
-// Only the term of the first entry is used, so that a truncated log never looks complete.
+// The first stored entry becomes dragonboat's marker, of which only the index and the term are known. The entries after it can be
+// read. So a truncated log is never mistaken for one that starts at the beginning.
 func (n *Node) reopenLog(id base.GroupID, replica uint64) error {
 	first, term, err := n.logs.FirstEntry(RaftID(id), replica)
 	if err != nil || first == 0 {
