@@ -76,7 +76,7 @@ func decodeHead(buf []byte) (Head, error) {
 	h := Head{reserved: base.Version(r.Uint64())}
 	h.clock = h.reserved
 	if err := r.Close(); err != nil {
-		return Head{}, fmt.Errorf("%w: head of the node: %w", base.ErrCorrupt, err)
+		return Head{}, fmt.Errorf("%w: stored clock of the standalone log: %w", base.ErrCorrupt, err)
 	}
 	return h, nil
 }
