@@ -11,7 +11,7 @@
 // # Invariants
 //
 //   - Recording an operation never allocates, blocks, or takes a lock that another
-//     operation could wait for.
+//     operation could wait for. The exception is the entry for a slow operation.
 //   - Everything is bounded: tracked keys, retained slow operations, log lines per
 //     second, alerts, and the label values of each metric. Keys are never used as
 //     label values.
