@@ -10,21 +10,22 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// The reasons for which a data directory may lack votes and entries. Each goes on from "the data directory of node n".
+// The reasons why a data directory may lack votes and log entries. Each completes the sentence "the data directory of node n ...".
 const (
 	olderCopy = "is an outdated copy"
 	olderLog  = "is incomplete: its raft log is missing or older than its cluster subdirectory (unfinished copy?)"
 )
 
-// markLog gives the raft log a new mark, and then saves the mark in MEMBERSHIP. After a failure the former mark still holds.
-// Start, renumberLoop and Close call it, never at the same time, and only for a directory that is not outdated.
+// markLog writes a higher mark to the Raft log, and then saves the same mark in MEMBERSHIP. A log whose mark is lower than that
+// in MEMBERSHIP is therefore stale. If either write fails, the previous mark stays valid.
+// Start, renumberLoop and Close call markLog, never concurrently, and only for a directory that is not outdated.
 func (c *Cluster) markLog(ctx context.Context, host *replication.Host) {
 	if host.Err() != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	// By the clock, so that an older copy does not catch up by being started often.
+	// The mark follows the clock, so that a stale copy of the directory cannot catch up by being restarted often.
 	mark := max(c.membership.LogMark+1, uint64(max(c.cfg.Clock().UnixMicro(), 0)), host.FoundLogMark()+1)
 	err := host.MarkLog(ctx, mark)
 	if err == nil {
@@ -38,8 +39,9 @@ func (c *Cluster) markLog(ctx context.Context, host *replication.Host) {
 	}
 }
 
-// CheckAge returns ErrCorrupt if a directory that is not open is older than its node has left it: by the mark of its raft log, or by
-// the catalog of any witness. Damaged files are no evidence.
+// CheckAge returns ErrCorrupt if the closed data directory dir is an outdated copy. mark is the mark found in its Raft log, and
+// witnesses are the directories of other nodes. dir is outdated if mark is lower than the mark in its MEMBERSHIP file, or if a
+// witness's catalog has a boot number for dir that dir does not know. Corrupt files are ignored.
 func CheckAge[F Files](dir F, mark uint64, witnesses []F) error {
 	m, err := loadFile(dir, membershipFile, decodeMembership)
 	if m == nil {
@@ -64,6 +66,7 @@ func errOutdated(node, reason string) error {
 	return fmt.Errorf("%w: the data directory of node %q %s", base.ErrCorrupt, node, reason)
 }
 
+// unlessDamaged returns err, or nil if err reports a corrupt file.
 func unlessDamaged(err error) error {
 	if errors.Is(err, base.ErrCorrupt) {
 		return nil

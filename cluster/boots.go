@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// bootInterval is how often a running node gives its directory a new boot number. A copy of the
-	// directory that is older is detected.
+	// bootInterval is how often a running node gives its directory a new boot number (see catalog.Boots). A copy of the
+	// directory from before the latest renewal is detected as outdated.
 	bootInterval = time.Minute
-	// bootSpacing is the average time between new boot numbers in a large cluster: each is a change of
-	// the catalog, which every node fetches.
+	// bootSpacing is the average time between any two renewals in a large cluster. Each renewal changes the catalog, which
+	// every node must then fetch.
 	bootSpacing = 5 * time.Second
-	// lastBootTimeout bounds the registration of a boot number at a close.
+	// lastBootTimeout bounds the registration of the final boot number during Close.
 	lastBootTimeout = 300 * time.Millisecond
 )
 
@@ -27,14 +27,14 @@ func (c *Cluster) save() error {
 	return c.saveLocked()
 }
 
-// saveLocked is save. REQUIRES: membershipMu is held.
+// saveLocked is like save. The caller must hold membershipMu.
 func (c *Cluster) saveLocked() error { return c.cfg.Files.Save(membershipFile, c.membership.Encode()) }
 
 // boots returns the boot numbers of this directory that the catalog may have.
 func (c *Cluster) boots() catalog.Boots {
 	c.membershipMu.Lock()
 	defer c.membershipMu.Unlock()
-	return c.membership.Boots // never changed in place
+	return c.membership.Boots // safe to share: the slice is never modified in place
 }
 
 // registerBoot writes the newest boot number of the directory into the catalog.
@@ -64,7 +64,7 @@ func (c *Cluster) renumber(ctx context.Context) error {
 	return c.registerBoot(ctx)
 }
 
-// renumberLoop calls markLog and renumber at an interval. If a number cannot be registered, the next one will be.
+// renumberLoop calls markLog and renumber periodically. A failed registration is not retried, since the next renewal replaces it.
 // It returns true as soon as the node has to register again, and false when the node stops.
 func (c *Cluster) renumberLoop(ctx context.Context) (again bool) {
 	for last := time.Now(); ; {
@@ -94,13 +94,13 @@ func (c *Cluster) renumberLoop(ctx context.Context) (again bool) {
 	}
 }
 
-// renumberAtClose gives the directory its last boot number, if the catalog has a leader: so a copy that
-// was taken while the node ran is detected.
+// renumberAtClose gives the directory a final boot number, if the catalog has a leader. This makes a copy that was taken while
+// the node was running detectable as outdated.
 func (c *Cluster) renumberAtClose(host *replication.Host) {
 	if host.Err() != nil || !c.gossipView().Alive[c.leaderNode(base.CatalogGroup)] {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lastBootTimeout)
 	defer cancel()
-	_ = c.renumber(ctx) // the number is in the directory in any case
+	_ = c.renumber(ctx) // the number is saved locally even if its registration fails
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/distributedcache/cache/shard"
 )
 
-// CanStop reports whether every shard, and the catalog, would keep a majority of its replicas if
-// a node stopped now, or after the moves that are due. No majority counts the nodes in unfit, which has the reasons. It fails with ErrNotFound for an unknown node.
+// CanStop reports whether every shard and the catalog would keep a quorum if node stopped, either now or after the pending moves.
+// unfit maps nodes whose votes must not be counted to the reason. It fails with ErrNotFound for an unknown node.
 func (c *Cluster) CanStop(ctx context.Context, node string, unfit map[string]string) (base.StopCheck, error) {
 	check := base.StopCheck{Node: node, Shards: []int{}}
 	o, err := c.observeOrRecall(ctx)
@@ -28,7 +28,8 @@ func (c *Cluster) CanStop(ctx context.Context, node string, unfit map[string]str
 	if check = o.StopCheck(node, unfit); !check.OK {
 		return check, nil
 	}
-	// A lag of a few entries may be one of a gigabyte, or of a whole copy. So the others have to reach what their leaders have now.
+	// A lag of a few entries may amount to a gigabyte, or to a whole snapshot transfer. The other replicas must therefore reach
+	// the log index that their leaders have now.
 	required := map[base.GroupID]uint64{}
 	for began := time.Now(); ; {
 		if check = o.SettledStopCheck(node, unfit, required); check.OK {
@@ -43,11 +44,11 @@ func (c *Cluster) CanStop(ctx context.Context, node string, unfit map[string]str
 	}
 }
 
-// stopCheckTime is how long CanStop waits for an election, and for replicas that follow closely.
+// stopCheckTime is how long CanStop waits for an election to end, and for slightly lagging replicas to catch up.
 const stopCheckTime = 2 * time.Second
 
-// PlanDrain returns which replicas a drain of a node would move, and changes nothing. It fails as Drain
-// does if no node could take the replicas, but not if too few copies would be left.
+// PlanDrain returns the replicas that draining node would move, and changes nothing. Like Drain, it fails if no other node could
+// take the replicas. Unlike Drain, it succeeds if too few replicas would be left.
 func (c *Cluster) PlanDrain(ctx context.Context, node string) (base.DrainPlan, error) {
 	plan := base.DrainPlan{Node: node, Moves: []base.Move{}}
 	o, err := c.observe(ctx)
@@ -75,7 +76,7 @@ func (c *Cluster) PlanDrain(ctx context.Context, node string) (base.DrainPlan, e
 	return plan, nil
 }
 
-// Moves returns the moves of replicas until all are where they should be.
+// Moves returns the replica moves that remain until the target placement is reached.
 func (c *Cluster) Moves(ctx context.Context) (base.Plan, error) {
 	o, err := c.observe(ctx)
 	if err != nil {

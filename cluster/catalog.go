@@ -15,8 +15,8 @@ import (
 	"github.com/distributedcache/cache/internal/mux"
 )
 
-// loadCatalog reads the catalog that this node has seen last. A damaged file is passed over, since other nodes have the catalog.
-// A file that cannot be read is an error: the saved catalog tells an older one from a newer one.
+// loadCatalog loads the last catalog that this node saved. A corrupt file is ignored, since other nodes have the catalog too.
+// An I/O error is returned, because the node needs the saved catalog to recognize an outdated one from another node.
 func (c *Cluster) loadCatalog() error {
 	state, err := loadFile(c.cfg.Files, catalogFile, catalog.Decode)
 	if diskio.IsUnreadable(err) {
@@ -43,10 +43,10 @@ func (c *Cluster) wakeRefresh() {
 	}
 }
 
-// refreshLoop keeps this node's copy of the catalog up to date.
+// refreshLoop keeps the cached catalog up to date.
 func (c *Cluster) refreshLoop(ctx context.Context) {
 	for ctx.Err() == nil {
-		if !c.membersAsked && !c.newMember { // the replicas were started without a check of the directory
+		if !c.membersAsked && !c.newMember { // no member has yet confirmed that the directory is current
 			newest, answered, err := c.askMembers(ctx)
 			if err != nil {
 				c.fence(err)
@@ -62,8 +62,8 @@ func (c *Cluster) refreshLoop(ctx context.Context) {
 	}
 }
 
-// refreshCatalog reads the newest catalog: from the shard if this node has a replica of it, or else
-// from a node that is likely to know it.
+// refreshCatalog updates the cached catalog. It reads the catalog shard if this node has a replica of it, or has no usable
+// cached catalog. Otherwise it asks a node that is likely to have the newest catalog.
 func (c *Cluster) refreshCatalog(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
@@ -72,7 +72,7 @@ func (c *Cluster) refreshCatalog(ctx context.Context) {
 		c.confirmPolicy(ctx)
 		return
 	}
-	// After a failure the leader of the catalog may have an address that this node does not know.
+	// If the read fails, the catalog's leader may have moved to an address that only a newer catalog has, so ask other nodes.
 	if err := c.refreshFromShard(ctx); err != nil && c.catalog.State().Founded() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpcTimeout)
 		defer cancel()
@@ -80,8 +80,9 @@ func (c *Cluster) refreshCatalog(ctx context.Context) {
 	}
 }
 
-// refreshFromShard brings this node's copy up to date with the shard of the catalog. After a comparison of the replicas the epoch
-// is not enough, as the copy may be from a replica that was outvoted. The error is that of a call to the shard.
+// refreshFromShard updates the cached catalog from the catalog shard. Normally it compares only the epoch. After a consistency
+// check of the catalog's replicas it rereads all records, because the cache may stem from a replica that differed from the
+// majority. It returns only the errors of calls to the shard.
 func (c *Cluster) refreshFromShard(ctx context.Context) error {
 	began, host := time.Now(), c.host.Load()
 	compared := host.Checker.Compared(base.CatalogShard)
@@ -115,8 +116,8 @@ func (c *Cluster) refreshFromShard(ctx context.Context) error {
 	return nil
 }
 
-// replaceWrongCopies changes the epoch if this node's copy contradicts the catalog in the shard. Other nodes may have got the same
-// copy, and only a new epoch has all nodes read and save the catalog again.
+// replaceWrongCopies advances the epoch if the cached catalog contradicts the one just read from the shard. Other nodes may have
+// cached the same wrong records, and only a new epoch makes all nodes read and save the catalog again.
 func (c *Cluster) replaceWrongCopies(ctx context.Context, read *catalog.State) error {
 	if !c.catalog.State().Contradicts(read) {
 		return nil
@@ -128,8 +129,8 @@ func (c *Cluster) replaceWrongCopies(ctx context.Context, read *catalog.State) e
 	return err
 }
 
-// unchangedCatalog returns this node's copy if the shard still has its epoch, and nil otherwise. Only the epoch is
-// read: the whole catalog may have thousands of tokens.
+// unchangedCatalog returns the cached catalog if the shard still has the same epoch, and nil otherwise. It reads only the
+// epoch, because the whole catalog may have thousands of tokens.
 func (c *Cluster) unchangedCatalog(ctx context.Context) (*catalog.State, error) {
 	epoch, err := c.host.Load().ReadCatalogRange(ctx, catalog.EpochRange())
 	if state := c.catalog.State(); err == nil && len(epoch) == 1 && epoch[0].Version == state.Epoch() {
@@ -138,8 +139,8 @@ func (c *Cluster) unchangedCatalog(ctx context.Context) (*catalog.State, error) 
 	return nil, err
 }
 
-// isOurs reports whether a catalog is that of this node's cluster. A node that has lost its disk may
-// have founded another one at its address.
+// isOurs reports whether a catalog belongs to this node's cluster. A member that has lost its disk may have bootstrapped
+// another cluster at the same address.
 func (c *Cluster) isOurs(state *catalog.State) bool {
 	if id := state.Settings().ClusterID; id != c.membership.Cluster {
 		c.cfg.Logger.Error("a node expected in this cluster belongs to another one", "cluster", c.membership.Cluster, "other", id)
@@ -148,7 +149,8 @@ func (c *Cluster) isOurs(state *catalog.State) bool {
 	return true
 }
 
-// fetchCatalog takes the catalog of the first catalog source that answers, if it is newer; of a later one if gossip knows of more.
+// fetchCatalog asks the catalogSources in order, and caches the first responder's catalog if it is newer. It skips a source that
+// has nothing newer while gossip reports a later epoch.
 func (c *Cluster) fetchCatalog(ctx context.Context) {
 	request := wire.AppendUint64(nil, uint64(c.catalog.State().Epoch()))
 	for _, addr := range c.catalogSources() {
@@ -157,7 +159,7 @@ func (c *Cluster) fetchCatalog(ctx context.Context) {
 			continue
 		}
 		if len(buf) == 0 && c.lastGossip.Load().Epoch > c.catalog.State().Epoch() {
-			continue // that node is behind too
+			continue // that node's catalog is outdated too
 		}
 		if len(buf) == 0 {
 			return
@@ -169,9 +171,9 @@ func (c *Cluster) fetchCatalog(ctx context.Context) {
 	}
 }
 
-// catalogSources returns addresses of nodes that may know the newest catalog, the best first: of
-// its leader, its replicas and all others, where gossip finds them; then of its leader and replicas
-// as the catalog has them.
+// catalogSources returns the addresses of nodes that may have the newest catalog, the most likely first. It lists the gossip
+// addresses of the catalog's leader, its replicas and all other nodes, and then the addresses that the cached catalog has
+// for the leader and the replicas.
 func (c *Cluster) catalogSources() (addrs []string) {
 	addresses := c.gossipAddresses()
 	replicas := append([]string{c.leaderNode(base.CatalogGroup)}, c.replicaNodes(base.CatalogGroup)...)
@@ -187,28 +189,27 @@ func (c *Cluster) catalogSources() (addrs []string) {
 }
 
 const (
-	// A node that starts waits for the catalogs of members: firstAnswerTimeout for one, as all nodes
-	// of a cluster may start at once, and secondAnswerTimeout more for others.
+	// A starting node asks members for their catalogs. It waits up to firstAnswerTimeout in total, since all nodes of the
+	// cluster may be starting at once. After the first answer, it waits at most secondAnswerTimeout for more.
 	firstAnswerTimeout  = 2 * tick
 	secondAnswerTimeout = 300 * time.Millisecond
-	// maxAsked is the number of members that are asked.
+	// maxAsked is the maximum number of members that a starting node asks.
 	maxAsked = 16
 )
 
 // memberAnswer is the response of one member to askMembers.
 type memberAnswer struct {
-	catalog *catalog.State // nil unless it is newer
+	catalog *catalog.State // nil unless the member's catalog is newer than this node's
 	format  base.NodeFormat
 }
 
-// askMembers asks members for a newer catalog than this node has, until a majority of the catalog's size
-// has answered, or the time is over. It returns the newest one, and whether any member answered.
-// The error names a member whose release is too old.
+// askMembers asks members for a newer catalog, until it has as many answers as a quorum of the catalog's replicas, or times out.
+// It returns the newest known catalog, and whether any member answered. It fails if a member runs a release that is too old.
 func (c *Cluster) askMembers(ctx context.Context) (newest *catalog.State, answered bool, _ error) {
 	newest = c.catalog.State()
 	addrs := c.others(slices.Concat(c.catalogSources(), c.seeds()))
 	addrs = addrs[:min(len(addrs), maxAsked)]
-	alone := newest.Founded() && len(newest.Members()) < 2 // or the directory is a copy from that time, which peers can tell
+	alone := newest.Founded() && len(newest.Members()) < 2 // peers can tell if that catalog is outdated
 	if len(addrs) == 0 || alone && len(c.cfg.Peers) == 0 {
 		return newest, true, nil
 	}
@@ -222,7 +223,7 @@ func (c *Cluster) askMembers(ctx context.Context) (newest *catalog.State, answer
 	for _, addr := range addrs {
 		asked.Go(func() {
 			if s, err := c.newerCatalog(ctx, addr, epoch); err == nil {
-				member, _ := describeNode(addr, c.formatCallByAddress(ctx)) // a member that has just failed passes
+				member, _ := describeNode(addr, c.formatCallByAddress(ctx)) // on error, the release check passes
 				answers <- memberAnswer{catalog: s, format: member}
 			}
 		})
@@ -249,8 +250,8 @@ func (c *Cluster) askMembers(ctx context.Context) (newest *catalog.State, answer
 	return newest, true, nil
 }
 
-// newerCatalog returns the catalog of a member, nil if it is not newer than epoch. It calls until there
-// is an answer or ctx ends.
+// newerCatalog returns the catalog of the member at addr, or nil if that catalog is not newer than epoch. It retries until the
+// member answers or ctx is done.
 func (c *Cluster) newerCatalog(ctx context.Context, addr string, epoch base.Version) (*catalog.State, error) {
 	for {
 		buf, err := c.pool.Call(ctx, addr, methodCatalog, wire.AppendUint64(nil, uint64(epoch)))
@@ -264,7 +265,7 @@ func (c *Cluster) newerCatalog(ctx context.Context, addr string, epoch base.Vers
 			}
 			return s, err
 		}
-		if errors.Is(err, mux.ErrOtherNode) { // members have exchanged their addresses, and any of them can tell
+		if errors.Is(err, mux.ErrOtherNode) { // members have swapped addresses, and any member's catalog will do
 			_, addr = mux.SplitTarget(addr)
 		}
 		if c.sleep(ctx, tick/10) != nil {

@@ -10,7 +10,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// CheckFiles reads the small files that a node needs, and returns a sentence for each that has no sound copy.
+// CheckFiles reads the node's metadata files, and returns a message for each file that has no intact copy.
+// member says that the directory belongs to a cluster, so that MEMBERSHIP must exist.
 func CheckFiles(files Files, member bool) (problems []string, err error) {
 	note := func(name string, failed error) {
 		if errors.Is(failed, base.ErrCorrupt) {
@@ -35,7 +36,7 @@ func CheckFiles(files Files, member bool) (problems []string, err error) {
 	return problems, err
 }
 
-// checkMemberOf returns an error if a node would found or join a cluster that its data do not belong to.
+// checkMemberOf returns an error if the node would bootstrap or join a cluster to which its data does not belong.
 func (c *Config) checkMemberOf(m *membership) error {
 	if m.ListedBy != "" {
 		return errListed(m.Node, m.ListedBy)
@@ -47,7 +48,7 @@ func (c *Config) checkMemberOf(m *membership) error {
 	return nil
 }
 
-// CheckMembership makes the checks of Open on the files of a member. It uses MemberOf, Name and Files of the config.
+// CheckMembership runs Open's checks on a member's files without starting the node. It uses cfg.MemberOf, cfg.Name and cfg.Files.
 func CheckMembership(cfg Config) error {
 	m, err := readMembership(cfg.Files, "")
 	if err == nil {

@@ -9,14 +9,14 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// alertClock is raised while the clock of this node is off.
+// alertClock is raised while this node's clock differs too much from those of most other nodes.
 const alertClock = "clock_offset"
 
-// clockMonitor is what this node knows of its own clock. A node leads nothing while its clock is off
-// or unverified, since a leader stamps the entries that it orders.
+// clockMonitor tracks whether this node's clock can be trusted. A node refuses to lead while its clock is off or unverified,
+// because leaders timestamp log entries.
 type clockMonitor struct {
-	off        atomic.Bool // it is farther from those of most nodes than Config.MaxClockOffset
-	unverified atomic.Bool // it has jumped, and too few other clocks were measured since
+	off        atomic.Bool // the clock differs from most other nodes by more than Config.MaxClockOffset
+	unverified atomic.Bool // the clock has jumped, and too few other clocks have been measured since
 
 	last, jump time.Time // the last check and the last jump; used by selfCheckLoop only
 }
@@ -29,7 +29,7 @@ func (c *Cluster) checkClock(host *replication.Host) {
 	}
 	m.last = now
 	if m.unverified.Store(!gossip.MeasuredSince(offsets, c.gossipView().Alive, m.jump)); m.unverified.Load() {
-		host.CorrectClock(0) // perhaps it was set right
+		host.CorrectClock(0) // the jump may have fixed the clock, so drop the old correction
 		return
 	}
 	ahead, off := gossip.ClockOff(offsets, now, c.cfg.MaxClockOffset)

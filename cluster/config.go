@@ -16,49 +16,51 @@ const (
 	OldestProtocol = 1
 )
 
-// Files stores small files of the node beside its data.
+// Files stores the node's small metadata files. Each file has a redundant second copy.
 type Files interface {
-	// Load returns a file; nil if there is none. check returns an error for damaged contents, which a second copy
-	// replaces if that is sound. If not, Load returns the error of check.
+	// Load returns the contents of a file, or nil if it does not exist. check must return an error for corrupt contents.
+	// Load then falls back to the second copy, and returns the error of check if that copy is corrupt too.
 	Load(name string, check func([]byte) error) ([]byte, error)
-	// Save makes data durable in place of what the file had.
+	// Save durably replaces the contents of a file.
 	Save(name string, data []byte) error
 }
 
 // Config configures a Cluster. It has been validated, and has no zero values that mean a default.
 type Config struct {
-	NodeID  string // "" = what the directory has, or a new one
-	Address string // what other nodes dial
+	NodeID  string // "" uses the directory's node ID, or generates one
+	Address string // the address that other nodes dial
 	Zone    string
-	Name    string // of the cluster
+	Name    string // the name of the cluster
 	Peers   []string
-	Expect  int // found the cluster with so many new nodes; 0 = alone, or join
-	// Transient means that the disk of this node ends with its process, so the cluster may forget the node. It is set with NoReplicas too.
+	Expect  int // number of new nodes that bootstrap the cluster together; 0 bootstraps alone, or joins
+	// Transient means that the node's disk is lost when its process exits, so the cluster may forget the node.
+	// It is also set with NoReplicas.
 	Transient bool
 	// NoReplicas makes the node serve calls and store nothing. It only joins, so Expect is 0.
 	NoReplicas bool
-	// ExpectInferred means that nobody chose Expect, here or at a peer: see bootstrap.Defaults.
+	// ExpectInferred means that Expect was derived from the peer list rather than set by a user. See bootstrap.Defaults.
 	ExpectInferred bool
 	// AwaitListing makes a new node without Peers wait before it bootstraps a cluster: see firststart.go.
 	AwaitListing bool
 	// MayBootstrap is bootstrap.Config.MayAccept. It may be nil.
 	MayBootstrap func(context.Context) error
-	// Shards and Replication are those of a cluster that this node founds. A node that joins uses
-	// those of the cluster; Shards, if it is not 0, has to agree with them.
+	// Shards and Replication configure a cluster that this node bootstraps. A joining node uses the cluster's values instead,
+	// and fails if Shards is neither 0 nor the cluster's shard count.
 	Shards      int
 	Replication int
-	// Lineage is not empty if the data directory has data of a node without a cluster, which can only become the first
-	// node of one. The id of that cluster begins with it: see replication.Lineage.
+	// Lineage is set if the directory holds a standalone node's data. Such a node can only become the first node of a new
+	// cluster, whose ID then starts with Lineage. See replication.Lineage.
 	Lineage string
 	// MemberOf is the id of the cluster that the data of the directory belong to; empty if there is none.
 	MemberOf string
-	// HoldFormat makes this node veto every raise of the format. A cluster that it founds has the format of the previous release.
+	// HoldFormat makes this node veto every format upgrade. A cluster that it bootstraps gets the previous release's format.
 	HoldFormat bool
-	// HeldFormat, if not 0, replaces the format of the previous release in that case. Tests of older formats set it.
+	// HeldFormat, if not 0, is the newest format that a cluster bootstrapped by this node gets. Tests of older formats set it.
 	HeldFormat int
 
 	Network replication.Network
-	// Each returns an address for each node that a peer's address may lead to, see mux.Mux.Each; nil if each leads to one.
+	// Each expands a peer address into one address per node that its name resolves to; see mux.Mux.Each.
+	// It is nil if every address leads to a single node.
 	Each   func(ctx context.Context, addr string) []string
 	Files  Files
 	Clock  base.Clock
@@ -66,8 +68,8 @@ type Config struct {
 
 	DeadNodeGrace  time.Duration
 	MaxClockOffset time.Duration
-	// Asked are the options that the user of this node has set: other settings of the cluster raise an alert. Shards
-	// is not used.
+	// Asked holds the cluster settings that this node's user has set. An alert is raised if the cluster's settings differ.
+	// Asked.Shards is ignored.
 	Asked base.ClusterSettings
 	// Protections are compared with the requirements of the cluster.
 	Protections Protections
@@ -75,17 +77,18 @@ type Config struct {
 	Eviction []base.EvictionRule
 	// Alert raises or clears an alert by its name.
 	Alert func(name, message string, active bool)
-	// Report answers a question that a node asks all others; see AskAll.
+	// Report answers a question that a node has sent with AskAll.
 	Report func(ctx context.Context, question []byte) ([]byte, error)
-	// Expired reports whether the certificate of this node has expired; nil if it has none.
+	// Expired reports whether this node's certificate has expired. It is nil if the node has no certificate.
 	Expired func() bool
 	// OutOfDescriptors reports whether the process cannot open files. It may be nil.
 	OutOfDescriptors func() bool
-	// CertifiedSince returns when the certificate became valid that a node has shown last, if it has shown one with its name. It may be nil.
+	// CertifiedSince returns the start of validity of the latest certificate that node has presented. shown is false unless the
+	// node has presented a certificate with its own name. It may be nil.
 	CertifiedSince func(node string) (since time.Time, shown bool)
-	// Calls returns how many calls the callers of this node have made; nil if that is not known.
+	// Calls returns the total number of API calls made on this node. It may be nil.
 	Calls func() uint64
-	// ShardBytes returns about how much data a shard has; nil: as the copies on this node.
+	// ShardBytes returns the approximate size of one shard. If it is nil, the size is estimated from this node's replicas.
 	ShardBytes func() int64
 	// Version is the version of the program, for reports.
 	Version string
@@ -95,7 +98,7 @@ type Config struct {
 	Labels func() map[string]string
 }
 
-// DefaultShards is the number of shards of a cluster that is founded without one.
+// DefaultShards is the shard count of a new cluster if Config.Shards is 0.
 const DefaultShards = 30
 
 func (c *Config) check() error {

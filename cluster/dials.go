@@ -22,12 +22,13 @@ const (
 	testDialTimeout = 1500 * time.Millisecond
 	// testDialInterval is the least time between two rounds of test dials, each of which costs a TLS handshake per peer.
 	testDialInterval = 2 * time.Second
-	// maxLinkErrorBytes bounds an error that may quote a certificate.
+	// maxLinkErrorBytes bounds the text of a dial error, which may quote a certificate.
 	maxLinkErrorBytes = 300
 )
 
 // DialPeers opens a new connection to each member that this node watches or shares a group with, and returns the results.
-// Open connections show nothing about the ones that an election or a restart needs. The call takes up to testDialTimeout.
+// Connections that are already open do not prove that an election or a restart could open new ones.
+// The call takes up to testDialTimeout.
 func (c *Cluster) DialPeers() []base.Link {
 	round, mustFinish := c.testDials.Join(testDialInterval, testDialInterval)
 	if mustFinish {
@@ -36,7 +37,7 @@ func (c *Cluster) DialPeers() []base.Link {
 	return slices.Clone(round.Result())
 }
 
-// dialedMembers returns the members of DialPeers, sorted.
+// dialedMembers returns the members that DialPeers dials, sorted.
 func (c *Cluster) dialedMembers() []string {
 	nodes := c.watchedMembers()
 	for _, r := range c.catalog.State().ReplicasOf(c.cfg.NodeID) {
@@ -74,15 +75,15 @@ func (c *Cluster) testDial(ctx context.Context, node string) base.Link {
 	return base.Link{To: node, Cause: mux.CauseOf(err), Error: text, Heard: c.awaitProbeFrom(ctx, node, began)}
 }
 
-// nameOtherNode explains a certificate that is not for the host of a node, if it is for that of another member. The handshake
-// fails before that member can introduce itself.
+// nameOtherNode improves a TLS host name error if the presented certificate belongs to another member: the result names that
+// member. The handshake fails too early for the member to introduce itself. Other errors are returned unchanged.
 func (c *Cluster) nameOtherNode(node string, err error) error {
 	wrong, ok := errors.AsType[x509.HostnameError](err)
 	if !ok || wrong.Certificate == nil {
 		return err
 	}
 	isFor := func(n catalog.NodeRecord) bool {
-		host, _, _ := net.SplitHostPort(n.Addr) // no certificate lists ""
+		host, _, _ := net.SplitHostPort(n.Addr) // on error host is "", which matches no certificate
 		return wrong.Certificate.VerifyHostname(host) == nil
 	}
 	if wanted, _ := c.catalog.State().Node(node); isFor(wanted) {
@@ -96,7 +97,7 @@ func (c *Cluster) nameOtherNode(node string, err error) error {
 	return err
 }
 
-// awaitProbeFrom reports whether a probe from a node arrives after a time. It waits for one only if the node has sent some lately.
+// awaitProbeFrom reports whether a probe from node arrives later than after. It waits only if the node has probed recently.
 func (c *Cluster) awaitProbeFrom(ctx context.Context, node string, after time.Time) bool {
 	for {
 		heard := c.presence.heardFrom(node)

@@ -1,6 +1,5 @@
 // Package cluster implements cluster membership. It tracks nodes, replica placement
 // and leaders, and carries the requests of package replication between nodes.
-// Applications should use package cache instead.
 //
 // This package is not a stable API. Applications use package cache.
 //
@@ -9,6 +8,15 @@
 // and removes its replicas to match it. Gossip reports which nodes are alive, but makes no
 // decisions. The catalog leader runs the reconciler, which observes the cluster,
 // plans with package shard, and executes the next steps.
+//
+// Code and comments use these terms:
+//
+//   - A founder is a node that took part in bootstrapping the cluster.
+//   - The directory ID is a random ID of a data directory. A wiped disk gets a new one.
+//   - A boot number is an increasing number that a directory registers in the catalog,
+//     so that an outdated copy of the directory can be detected.
+//   - A node withdraws when its disk hangs: it stays in gossip, but counts as down.
+//   - A tick is the polling interval of 500 ms.
 //
 // # Invariants
 //

@@ -11,9 +11,9 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// DrainLeaders makes a node refuse to lead, until Undrain or its restart, and returns once other nodes
-// lead its shards. It keeps its replicas. The error wraps ErrNotFound for an unknown node, and
-// ErrUnavailable if the node does not answer or goes on leading a shard that no other node can lead.
+// DrainLeaders makes a node refuse to lead until Undrain is called or the node restarts. The node keeps its replicas.
+// DrainLeaders returns once other nodes lead its groups. The error wraps ErrNotFound for an unknown node, and ErrUnavailable
+// if the node does not answer, or still leads a group that no other node can take over.
 func (c *Cluster) DrainLeaders(ctx context.Context, node string) error {
 	if !slices.Contains(c.Participants(), node) { // the node may have just joined
 		if _, err := c.readCatalog(ctx); err != nil {
@@ -43,7 +43,7 @@ func (c *Cluster) setMayLead(ctx context.Context, node string, may bool) error {
 	return err
 }
 
-// checkMayLead returns an error if a node refuses to lead. Gossip may not have told that yet.
+// checkMayLead returns an error if node refuses to lead. It asks the node directly, because gossip may be out of date.
 func (c *Cluster) checkMayLead(ctx context.Context, node string) error {
 	answer, err := c.call(ctx, node, methodLead, nil)
 	if err != nil {
@@ -55,8 +55,8 @@ func (c *Cluster) checkMayLead(ctx context.Context, node string) error {
 	return nil
 }
 
-// handleLead answers setMayLead: 0 makes the node refuse to lead until its restart, or until a 1. An empty
-// request is that of checkMayLead; the answer is one of the two.
+// handleLead serves methodLead. A one-byte request comes from setMayLead: 0 makes this node refuse to lead, and 1 undoes that.
+// An empty request comes from checkMayLead, and gets the response 0 if this node refuses to lead, and 1 otherwise.
 func (c *Cluster) handleLead(request []byte) ([]byte, error) {
 	switch {
 	case len(request) > 1 || len(request) == 1 && request[0] > 1:
@@ -70,7 +70,7 @@ func (c *Cluster) handleLead(request []byte) ([]byte, error) {
 	}
 }
 
-// mayLead makes this node refuse to lead, or takes that back.
+// mayLead sets whether this node may lead. If may is false, it also hands over the groups that the node leads.
 func (c *Cluster) mayLead(may bool) error {
 	if c.leadersDrained.Swap(!may) == may {
 		c.cfg.Logger.Info("an operator changed whether this node may lead shards", "leads", may)
@@ -82,9 +82,9 @@ func (c *Cluster) mayLead(may bool) error {
 		return nil
 	}
 	host := c.host.Load()
-	c.transferLeaders(host, nil) // selfCheckLoop continues with it
+	c.transferLeaders(host, nil) // selfCheckLoop retries the transfers that fail
 	state := c.catalog.State()
-	idle := func(g replication.Led) bool { // after a regrouping the old group stays for a while, and gets no further replicas
+	idle := func(g replication.Led) bool { // a group without shards lingers after a regrouping, and gets no new replicas
 		return g.Group != base.CatalogGroup && len(state.ShardsOf(g.Group)) == 0
 	}
 	if left := len(slices.DeleteFunc(host.Led(), idle)); left > 0 {

@@ -71,8 +71,8 @@ func (c *Cluster) EvictionAgreed(ctx context.Context) bool {
 	return len(members) > 0 && !slices.ContainsFunc(members, func(id string) bool { return !bytes.Equal(answers[id], own) })
 }
 
-// SetEviction replaces the eviction rules. With onlyFirst it leaves rules alone that were ever set, and fails with
-// base.ErrConflict if they differ. Older versions apply an eviction differently, so rules need base.Format020.
+// SetEviction replaces the eviction rules. With onlyFirst, it keeps rules that have already been set, and fails with
+// base.ErrConflict if they differ. Older releases apply evictions differently, so rules require base.Format020.
 func (c *Cluster) SetEviction(ctx context.Context, rules []base.EvictionRule, onlyFirst bool) error {
 	if len(rules) > 0 && !c.UsesFormat(base.Format020) {
 		if err := c.Raise(ctx, base.Format020); err != nil {
@@ -88,7 +88,8 @@ func (c *Cluster) SetEviction(ctx context.Context, rules []base.EvictionRule, on
 	return err
 }
 
-// ignoredEviction says that the cluster does not follow the eviction rules of this node; "" if it does, or if the node has none.
+// ignoredEviction returns an alert message if the cluster's eviction rules differ from those that this node was opened with.
+// It returns "" if they match, or if the node has none.
 func (c *Cluster) ignoredEviction(state *catalog.State) string {
 	have, set := state.Eviction()
 	if len(c.cfg.Eviction) == 0 || slices.Equal(have, c.cfg.Eviction) || !set && c.cfg.Clock().Sub(c.cfg.Started) < adoptionGrace {

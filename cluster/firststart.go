@@ -14,11 +14,12 @@ import (
 
 // firstStart is the state of that wait.
 type firstStart struct {
-	waiting  atomic.Bool      // from before the node listens until it has decided
-	listings chan joinRequest // holds the first one that names this node
+	waiting  atomic.Bool      // true from before the node listens until it has determined its cluster
+	listings chan joinRequest // holds the first notice in which another cluster lists this node as a member
 }
 
-// begin is called before the node listens. The node of restored, recovered or standalone data does not wait.
+// begin decides whether the node must wait, and is called before the node listens. A node with restored, recovered or standalone
+// data does not wait.
 func (f *firstStart) begin(cfg Config, m *membership) {
 	f.listings = make(chan joinRequest, 1)
 	fromNothing := m.Cluster == "" && cfg.Lineage == ""
@@ -44,8 +45,8 @@ func (c *Cluster) awaitListing(ctx context.Context) error {
 	}
 }
 
-// noteListing serves methodListed and methodListedLocally while the node waits. The address is enough, because a new directory
-// gets a random node ID by default.
+// noteListing serves methodListed and methodListedLocally while the node waits. A matching address suffices, because an empty
+// directory gets a random node ID by default.
 func (c *Cluster) noteListing(request []byte) error {
 	listing, err := decodeJoin(request)
 	if err != nil {

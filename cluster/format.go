@@ -15,12 +15,13 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// format is one numbered format of the cluster. Each includes those before it.
+// format describes one cluster format. Each format includes the features of all earlier ones. Moving a cluster to a newer
+// format is called a raise.
 type format struct {
 	number   uint32 // catalog.Settings.Format
-	store    byte   // request of methodFormat: mark the directory, so that older releases refuse it
+	store    byte   // the methodFormat request that marks a directory with this format, so that older releases refuse it
 	explicit bool   // only an operator starts the raise, and the catalog records that decision first
-	refusal  string // begins the error of a raise that a member prevents
+	refusal  string // start of the error message when a member prevents the raise
 }
 
 // formats returns the formats that a cluster can be raised to, oldest first. The numbers are part of the protocol.
@@ -43,7 +44,7 @@ func formats() []format {
 	}
 }
 
-// The requests of methodFormat that mark nothing.
+// The methodFormat requests that do not mark the directory.
 const (
 	// describeFormats asks for a base.NodeFormat as JSON.
 	describeFormats = 0xFF
@@ -51,10 +52,10 @@ const (
 	confirmFormat060 = 10
 )
 
-// formatNumbered returns a row of formats.
+// formatNumbered returns the format with the given number.
 func formatNumbered(number uint32) format { return formats()[number-base.Format010] }
 
-// UsesFormat implements replication.Format. It reports what this node has heard.
+// UsesFormat implements replication.Format, based on the cached catalog.
 func (c *Cluster) UsesFormat(format int) bool {
 	return int(c.catalog.State().Settings().Format) >= format
 }
@@ -70,7 +71,7 @@ func (c *Cluster) raise(ctx context.Context, number uint32) error {
 	if err != nil || state.Settings().Format >= number {
 		return err
 	}
-	nodes, described := c.describeParticipants(ctx, state) // those without replicas run the commit protocol too
+	nodes, described := c.describeParticipants(ctx, state) // nodes without replicas count, since they coordinate commits too
 	begun := begunFormat(state, described) >= number
 	if reasons := vetoes(described, number, begun); reasons != "" {
 		return f.interrupted(begun, fmt.Errorf("%w: %s, and %s", base.ErrUnavailable, f.refusal, reasons))
@@ -93,7 +94,7 @@ func (c *Cluster) raise(ctx context.Context, number uint32) error {
 	return nil
 }
 
-// interrupted returns the error of a raise. An operator has to know if it has begun, because that cannot be undone.
+// interrupted returns the error for a failed raise. If a finalization has begun, the error says so, since it cannot be undone.
 func (f format) interrupted(begun bool, err error) error {
 	if !f.explicit || !begun {
 		return err
@@ -101,7 +102,7 @@ func (f format) interrupted(begun bool, err error) error {
 	return goesOn(fmt.Errorf("%w; finalization has begun, and completes once all nodes are running this release", err))
 }
 
-// markMembers has nodes mark their directories with a format.
+// markMembers asks the nodes to mark their directories with format f.
 func (c *Cluster) markMembers(ctx context.Context, nodes []string, f format) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -123,13 +124,13 @@ const (
 	maxRaisePause   = 10 * time.Second
 )
 
-// FinishRaise completes a raise that has begun, and tries until ctx ends. A raise has begun if the catalog has the decision, or
-// if the directory of this node is marked, as that of a founder is.
+// FinishRaise completes a raise that has begun, and retries until ctx is done. A raise has begun if the catalog records the
+// decision, or if this node's directory is marked with the format, as a founder's is.
 func (c *Cluster) FinishRaise(ctx context.Context) {
 	for n := 0; ; n++ {
 		begun := max(c.catalog.State().DecidedFormat(), uint32(c.host.Load().Store.ClusterFormat()))
 		var err error
-		for _, f := range slices.Backward(formats()) { // a member may know only an older one
+		for _, f := range slices.Backward(formats()) { // newest first; a member may support only an older format
 			if f.number <= begun && !c.UsesFormat(int(f.number)) {
 				err = cmp.Or(c.raise(ctx, f.number), err)
 			}
@@ -164,7 +165,7 @@ func (c *Cluster) handleFormat(request []byte) ([]byte, error) {
 	return nil, fmt.Errorf("%w: format not supported by this node", base.ErrInvalid)
 }
 
-// storeFormat notes the format of the cluster in the directory of this node, before the node gets what needs it.
+// storeFormat marks this node's directory with the cluster's format, before the node receives any data in that format.
 func (c *Cluster) storeFormat() error {
 	return c.host.Load().Store.MarkFormat(int(c.catalog.State().Settings().Format))
 }

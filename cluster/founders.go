@@ -9,7 +9,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// firstCatalog returns the replicas that the catalog is founded with.
+// firstCatalog returns the initial replicas of the catalog: an odd number of them, on the first founders.
 func (c *Cluster) firstCatalog() []catalog.Replica {
 	n := min(len(c.membership.Founders), placement.MaxCatalog)
 	if n%2 == 0 {
@@ -18,7 +18,7 @@ func (c *Cluster) firstCatalog() []catalog.Replica {
 	return catalog.FirstReplicas(c.membership.FounderRecords()[:n])
 }
 
-// catalogFounders returns the nodes that the catalog is founded on.
+// catalogFounders returns the nodes that hold the initial replicas of the catalog.
 func (c *Cluster) catalogFounders() []string {
 	var nodes []string
 	for _, r := range c.firstCatalog() {
@@ -54,9 +54,9 @@ func (c *Cluster) writeFirstCatalog(ctx context.Context) error {
 		}
 		return s.Found(settings, nodes, first, policy...)
 	})
-	c.wakeReconciliation() // the groups have yet to take their shards
+	c.wakeReconciliation() // the new groups have yet to be assigned their shards
 	if err == nil && len(policy) > 0 {
-		err = c.cfg.Files.Save(PolicyFile, nil) // the catalog has it now
+		err = c.cfg.Files.Save(PolicyFile, nil) // the roles and tokens have moved into the catalog
 	}
 	if err == nil && rules != nil {
 		err = c.cfg.Files.Save(EvictionFile, nil)

@@ -9,7 +9,8 @@ import (
 )
 
 // hangLoop takes this node out of service while its disk hangs. First the node refuses to lead. Once other nodes lead all its
-// groups it withdraws, and counts as down. So a node that the cluster cannot do without serves as far as its disk lets it.
+// groups, it withdraws: it stops serving from its replicas, and counts as down. A node that the cluster depends on therefore
+// keeps serving as well as its disk allows.
 // Nothing in this loop may use the disk.
 func (c *Cluster) hangLoop(ctx context.Context) {
 	host := c.host.Load()
@@ -18,21 +19,21 @@ func (c *Cluster) hangLoop(ctx context.Context) {
 		if _, hangs := host.Store.Watchdog().Look(); hangs {
 			hung = time.Now()
 		}
-		c.hangs.Store(time.Since(hung) < stableTime) // a failing disk hangs again and again
+		c.hangs.Store(time.Since(hung) < stableTime) // a failing disk tends to hang repeatedly
 		if c.hangs.Load() && c.othersLead(ctx) {
 			spared = time.Now()
 		}
 		before := c.withdrawn()
-		host.Withdraw(c.hangs.Load() && time.Since(spared) < attemptTimeout) // which outlasts an election
+		host.Withdraw(c.hangs.Load() && time.Since(spared) < attemptTimeout) // attemptTimeout outlasts an election
 		if !before && c.withdrawn() {
 			c.publishMeta()
-			c.server.Disconnect() // requests that wait for the disk go to other nodes
+			c.server.Disconnect() // so that callers waiting for this disk retry on other nodes
 		}
 	}
 }
 
-// othersLead reports whether other nodes lead all groups of this one. It follows the catalog first, since refreshLoop and
-// followLoop may wait for the disk.
+// othersLead reports whether other nodes lead all groups of which this node has a replica. It fetches the catalog itself,
+// because refreshLoop and followLoop may be blocked on the disk.
 func (c *Cluster) othersLead(ctx context.Context) bool {
 	fetch, cancel := context.WithTimeout(ctx, watchTimeout)
 	defer cancel()

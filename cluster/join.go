@@ -20,7 +20,7 @@ func (c *Cluster) listen() (err error) {
 	if err != nil {
 		return fmt.Errorf("%s: %w", foundingFile, err)
 	}
-	if len(saved) == 0 { // see resetDirectory
+	if len(saved) == 0 { // renewDirectory leaves an empty file
 		saved = nil
 	}
 	c.pool = peer.NewPool(c.peerConfig())
@@ -50,7 +50,7 @@ func (c *Cluster) listen() (err error) {
 	return err
 }
 
-// seedChannelAge is for how long requests to a plain address go to the same process. Then its name is looked up again.
+// seedChannelAge is how long a channel to an address without a node ID is used before its host name is resolved again.
 const seedChannelAge = 5 * time.Second
 
 // peerConfig returns the configuration of RPCs.
@@ -58,7 +58,7 @@ func (c *Cluster) peerConfig() peer.Config {
 	return peer.Config{Network: c.network, Logger: c.cfg.Logger, AnyNodeAge: seedChannelAge}
 }
 
-// bootstrapSettings are what this node and others have to agree on to found a cluster.
+// bootstrapSettings returns the settings on which nodes must agree to bootstrap a cluster together.
 func (c *Cluster) bootstrapSettings() bootstrap.Settings {
 	t := bootstrap.Settings{Name: c.cfg.Name, Expect: c.cfg.Expect, Shards: c.cfg.Shards, Replication: c.cfg.Replication}
 	if t.Expect > 0 && t.Shards == 0 {
@@ -84,7 +84,7 @@ func (c *Cluster) findCluster(ctx context.Context) error {
 		}
 		c.newMember = true
 		c.foundWith(c.cfg.Lineage+newID()[len(c.cfg.Lineage):], c.cfg.Shards, []founder{c.self()})
-		if err := c.awaitListing(ctx); err != nil { // the new ID makes the probes of the members find another cluster
+		if err := c.awaitListing(ctx); err != nil { // with the new cluster ID set, members that probe this node notice another cluster
 			return err
 		}
 	default:
@@ -112,7 +112,7 @@ func (c *Cluster) findCluster(ctx context.Context) error {
 	return c.announceMembership()
 }
 
-// announceMembership has the bootstrap tell new nodes which cluster this one is in.
+// announceMembership makes the bootstrapper tell new nodes which cluster this node belongs to.
 func (c *Cluster) announceMembership() error {
 	m := bootstrap.Membership{Cluster: c.membership.Cluster, Name: c.cfg.Name, Shards: c.membership.Shards, Addresses: []string{c.cfg.Address}}
 	for _, f := range c.membership.Founders {
@@ -123,15 +123,15 @@ func (c *Cluster) announceMembership() error {
 	return c.bootstrap.SetMember(m)
 }
 
-// maxAnnounced is how many addresses of members a new node is told.
+// maxAnnounced is the maximum number of member addresses that are sent to a new node.
 const maxAnnounced = 16
 
-// self returns this node as a founder, or as one that joins.
+// self returns this node's description for a bootstrap or a join request.
 func (c *Cluster) self() founder {
 	return founder{ID: c.cfg.NodeID, Directory: c.membership.Directory, Addr: c.cfg.Address, Zone: c.cfg.Zone}
 }
 
-// foundWith sets the cluster that this node founds with others.
+// foundWith records, in memory, that this node is bootstrapping the given cluster with the given founders.
 func (c *Cluster) foundWith(cluster string, shards int, founders []founder) {
 	if shards == 0 {
 		shards = DefaultShards
@@ -142,7 +142,7 @@ func (c *Cluster) foundWith(cluster string, shards int, founders []founder) {
 	c.network.SetCluster(cluster)
 }
 
-// joinReminder is the time between two lines in the log while no member adds this node.
+// joinReminder is the interval between log messages while the node waits for a member to add it.
 const joinReminder = 5 * time.Second
 
 // join asks the members of a cluster, one after the other, to add this node.
@@ -151,12 +151,12 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 		return fmt.Errorf("%w: the cluster has %d shards, not %d; the shard count cannot be changed", base.ErrInvalid, m.Shards, c.cfg.Shards)
 	}
 	var last error
-	sent := false // a request that a member may have applied
+	sent := false // whether a member may have applied one of the requests
 	began := time.Now()
 	for told := began; ; {
 		var reasons []error
-		for _, addr := range slices.Concat(m.Addresses, c.cfg.Peers) { // members may have moved since
-			attempt, cancel := context.WithTimeout(ctx, attemptTimeout) // it may have no majority, and another one has
+		for _, addr := range slices.Concat(m.Addresses, c.cfg.Peers) { // the announced addresses may be outdated
+			attempt, cancel := context.WithTimeout(ctx, attemptTimeout) // this member may lack a quorum that another one has
 			buf, err := c.askToJoin(attempt, addr, m.Cluster)
 			cancel()
 			if err == nil {
@@ -167,7 +167,7 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 			}
 			reasons, sent = append(reasons, err), sent || peer.MayBeApplied(err)
 		}
-		if last == nil || ctx.Err() == nil { // the errors of a round that was cut short say less
+		if last == nil || ctx.Err() == nil { // keep the previous errors if ctx interrupted this round
 			last = errors.Join(reasons...)
 		}
 		if time.Since(told) >= joinReminder {
@@ -185,7 +185,7 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 	}
 }
 
-// askToJoin sends the request to join to the member at an address, in the newest form that it knows.
+// askToJoin sends a join request to the member at addr, in the newest encoding that the member supports.
 func (c *Cluster) askToJoin(ctx context.Context, addr, cluster string) ([]byte, error) {
 	member, err := describeNode(addr, c.formatCallByAddress(ctx))
 	if err := cmp.Or(err, checkReleases(member)); err != nil {
@@ -198,12 +198,12 @@ func (c *Cluster) askToJoin(ctx context.Context, addr, cluster string) ([]byte, 
 	return c.pool.Call(ctx, addr, method, q.Append(nil))
 }
 
-// joinRequest returns this node's request to join a cluster, in the newest form.
+// joinRequest returns this node's request to join a cluster, with all fields that the newest encoding has.
 func (c *Cluster) joinRequest(cluster string) *joinRequest {
 	return &joinRequest{Cluster: cluster, Node: c.self(), Kind: c.cfg.kind(), Protections: c.cfg.declared()}
 }
 
-// mayHaveJoined returns the error of a join that the cluster may know of; nil if there is none.
+// mayHaveJoined wraps the error of a join that the cluster may have applied. It returns nil if err is nil.
 func mayHaveJoined(err error) error {
 	if err == nil {
 		return nil
@@ -211,7 +211,7 @@ func mayHaveJoined(err error) error {
 	return goesOn(fmt.Errorf("%w; the node may already be a member, so open it again with this directory", err))
 }
 
-// saveJoined saves that the node is a member.
+// saveJoined saves the node's membership, and the encoded catalog in buf that the join returned.
 func (c *Cluster) saveJoined(m *bootstrap.Membership, buf []byte) error {
 	state, err := catalog.Decode(buf)
 	if err != nil {
@@ -220,7 +220,7 @@ func (c *Cluster) saveJoined(m *bootstrap.Membership, buf []byte) error {
 	c.membership.Cluster, c.membership.Shards = m.Cluster, m.Shards
 	c.network.SetCluster(m.Cluster)
 	c.catalog.Update(state)
-	// The catalog first: a node that knows only that it is a member cannot find the others.
+	// Save the catalog first. Without it, a restarted member could not find the other nodes.
 	if err := c.cfg.Files.Save(catalogFile, state.Encode()); err != nil {
 		return err
 	}
@@ -230,8 +230,8 @@ func (c *Cluster) saveJoined(m *bootstrap.Membership, buf []byte) error {
 	return c.announceMembership()
 }
 
-// registerLoop writes this node into the catalog, as a founder or with its present address, and its
-// boot numbers from then on. It registers the node again if the cluster has forgotten it.
+// registerLoop registers this node in the catalog with its current address, and then keeps renewing its boot number.
+// A founder first writes the initial catalog. The loop registers the node again if the cluster has forgotten it.
 func (c *Cluster) registerLoop(ctx context.Context) {
 	refused := ""
 	for {
@@ -270,7 +270,7 @@ func (c *Cluster) registerLoop(ctx context.Context) {
 // alertRefused is raised on a node that the cluster refuses as a member.
 const alertRefused = "not_a_member"
 
-// register makes one attempt.
+// register makes one attempt to write this node's record and boot number to the catalog.
 func (c *Cluster) register(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()

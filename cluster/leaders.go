@@ -13,18 +13,19 @@ import (
 )
 
 const (
-	// minBackoff and maxBackoff bound the time between two attempts, which is a quarter of the time that
-	// the request has taken: so it waits little longer than an election takes, some hundred
-	// milliseconds, and a shard without a leader is not asked often.
+	// minBackoff and maxBackoff bound the delay between attempts, which is a quarter of the time that the request has taken so
+	// far. A request thus waits only slightly longer than an election, which takes a few hundred milliseconds, without
+	// flooding a group that has no leader.
 	minBackoff = 2 * time.Millisecond
 	maxBackoff = 100 * time.Millisecond
-	// minAttemptTimeout is the time after which the first attempt may be given up, as the node may be cut off; see askWhileLeader.
-	// It doubles with each attempt that reaches it, up to maxAttemptTimeout. The request may be in flight more than once then.
+	// minAttemptTimeout is the time after which the first attempt may be abandoned, since its node may be unreachable; see
+	// askWhileLeader. The timeout doubles each time it expires, up to maxAttemptTimeout. Several attempts of one request may
+	// therefore be in flight.
 	minAttemptTimeout = 400 * time.Millisecond
 	maxAttemptTimeout = 10 * time.Second
 )
 
-// Leader returns the node that has last answered for a group, or that a redirection has named; "" if there is none.
+// Leader returns the node that last answered for a group, or that a redirect named. It returns "" if there is none.
 func (r *router) Leader(group base.GroupID) string {
 	node, _ := r.leaders.Load(group)
 	name, _ := node.(string)
@@ -62,18 +63,18 @@ func (r *router) Ask(ctx context.Context, group func() base.GroupID, request []b
 // routedRequest is a request to the leader of a group.
 type routedRequest struct {
 	*router
-	find         func() base.GroupID
-	group        base.GroupID // of the last attempt
+	find         func() base.GroupID // returns the group that currently has the request's shard
+	group        base.GroupID        // the group of the last attempt
 	request      []byte
 	began        time.Time
 	attempts     int
 	timeouts     int // attempts that reached their timeout
-	next         int // replica to ask if no leader is known
+	next         int // index of the replica to try when no leader is known
 	maybeApplied bool
-	err          error // of the last attempt
+	err          error // the error of the last attempt
 }
 
-// attempt sends the request to one node. It is done if the answer, or the error, is for the caller.
+// attempt sends the request to one node. done is true if the answer or error is final, and false if the caller should retry.
 func (a *routedRequest) attempt(ctx context.Context) (answer []byte, err error, done bool) {
 	a.attempts++
 	a.group = a.find()
@@ -107,9 +108,9 @@ func (a *routedRequest) attempt(ctx context.Context) (answer []byte, err error, 
 	return nil, nil, false
 }
 
-// candidate returns the node to ask next: the leader as this node's own replica knows it, which hears of
-// a new one first; in every other attempt, as the replica may be cut off, the leader that others have
-// named; or else the replicas in turn.
+// candidate returns the node to ask next. Odd attempts use the leader according to the local replica, which learns of a new
+// leader first. Even attempts use the leader that other nodes have named, because the local replica may be partitioned.
+// If no leader is known, candidate rotates through the group's replicas.
 func (a *routedRequest) candidate() string {
 	node := a.Leader(a.group)
 	if a.attempts%2 == 1 {
@@ -126,7 +127,7 @@ func (a *routedRequest) candidate() string {
 	return nodes[a.next%len(nodes)]
 }
 
-// backoff waits before the next attempt; not before the second one, which has a better candidate.
+// backoff waits before the next attempt. The second attempt starts immediately, because it has a better candidate.
 func (a *routedRequest) backoff(ctx context.Context) error {
 	if a.attempts <= 1 {
 		return ctx.Err()
@@ -135,7 +136,7 @@ func (a *routedRequest) backoff(ctx context.Context) error {
 	return a.c.sleep(ctx, backoff.EqualJitter(limit))
 }
 
-// unavailable returns the error of a request that was given up, since its back-off has ended with cause.
+// unavailable returns the error for an abandoned request. cause is the error that interrupted its backoff.
 func (a *routedRequest) unavailable(ctx context.Context, cause error) error {
 	err := fmt.Errorf("%w: group %d did not answer in %d attempts: %v", base.ErrUnavailable, a.group, a.attempts, a.err)
 	if ctx.Err() != nil {
@@ -146,7 +147,7 @@ func (a *routedRequest) unavailable(ctx context.Context, cause error) error {
 	return a.outcome(err)
 }
 
-// outcome adds to an error whether the request may have been applied.
+// outcome wraps err in a base.Error that tells whether the request may have been applied.
 func (a *routedRequest) outcome(err error) error {
 	e := &base.Error{Outcome: base.OutcomeNotApplied, Err: err}
 	if a.maybeApplied {
@@ -158,7 +159,7 @@ func (a *routedRequest) outcome(err error) error {
 	return e
 }
 
-// redirect returns the leader that an error names; "" if it names none.
+// redirect reports whether err is a not-leader error, and returns the leader that it names, if any.
 func redirect(err error) (node string, redirected bool) {
 	if here, ok := errors.AsType[*replication.NotLeaderError](err); ok {
 		return here.Node, true

@@ -19,7 +19,7 @@ func (c *Cluster) LeaderZones(ctx context.Context) []string {
 	return slices.Clone(c.latestCatalog(ctx).LeaderZones())
 }
 
-// latestCatalog returns the current catalog, or this node's copy if that cannot be read soon.
+// latestCatalog returns the current catalog, or the cached one if the current one cannot be read within two ticks.
 func (c *Cluster) latestCatalog(ctx context.Context) *catalog.State {
 	ctx, cancel := context.WithTimeout(ctx, 2*tick)
 	defer cancel()

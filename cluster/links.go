@@ -12,17 +12,16 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// alertLinkDown is raised by both ends of a link that is cut, with the id of the other end.
+// alertLinkDown, followed by the ID of the other node, is raised at both ends of a broken network link.
 const alertLinkDown = "link_down:"
 
-// cutTime is how long a link has to be cut until leaders move and an alert is raised: a node that is busy may be slow to
-// answer.
+// cutTime is how long a link must be broken before leaders move and an alert is raised. A busy node may just be slow to answer.
 const cutTime = 3 * time.Second
 
-// linkLoop checks the links to nodes that did not answer, and those that are cut until they are not.
+// linkLoop tests the links to nodes that failed to answer a request, and retests broken links until they work again.
 func (c *Cluster) linkLoop(ctx context.Context) {
 	var raised alerts
-	var again <-chan time.Time // nil while all links work; doubts must not put it off, since those of a dead node never end
+	var again <-chan time.Time // the retest timer; new doubts must not reset it, since a dead node causes them endlessly
 	for {
 		if again == nil && len(c.links.Cut(0)) > 0 {
 			again = time.After(2 * tick)
@@ -43,7 +42,7 @@ func (c *Cluster) linkLoop(ctx context.Context) {
 	}
 }
 
-// updateLinkAlerts raises an alert for each link that is cut, and clears those of the others.
+// updateLinkAlerts raises an alert for each broken link, and clears the alerts of links that work again.
 func (c *Cluster) updateLinkAlerts(a *alerts) {
 	due := map[string]string{}
 	for node, through := range c.links.Cut(cutTime) {
@@ -52,7 +51,7 @@ func (c *Cluster) updateLinkAlerts(a *alerts) {
 	a.SetOnly(c.cfg.Alert, due)
 }
 
-// checkLink finds out whether a node is reached, and if only others reach it, through which.
+// checkLink tests whether this node reaches node directly. If not, it looks for another node that can relay requests.
 func (c *Cluster) checkLink(ctx context.Context, node string) {
 	view := c.gossipView()
 	addr, err := c.router.address(node)
@@ -61,12 +60,12 @@ func (c *Cluster) checkLink(ctx context.Context, node string) {
 		return
 	}
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(view.Alive)), func(id string) bool { return id == node || id == c.cfg.NodeID })
-	// Only a few are asked, and the first by name may all be on one of the two sides of the cut.
+	// Only a few relays are tried, so shuffle them: the first ones by name may all be on the same side of the partition.
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	c.links.Check(ctx, node, addr, others)
 }
 
-// isCutOff reports whether this node should not lead, since it does not reach all that others reach.
+// isCutOff reports whether this node should refuse to lead because it reaches some node only through a relay that could lead.
 func (c *Cluster) isCutOff() bool {
 	view := c.lastGossip.Load()
 	for _, through := range c.links.Cut(cutTime) {
@@ -77,8 +76,8 @@ func (c *Cluster) isCutOff() bool {
 	return false
 }
 
-// handleRelay passes a request on, or serves it if it is for this node. Then the link to the sender is checked from
-// this side too.
+// handleRelay forwards a relayed request, or serves it if it is addressed to this node. In the latter case, this node also
+// tests its own link to the sender.
 func (c *Cluster) handleRelay(ctx context.Context, request []byte) ([]byte, error) {
 	q, err := peer.DecodeRelayed(request)
 	switch {

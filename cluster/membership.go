@@ -14,37 +14,37 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// membershipFile is the name of the file.
+// membershipFile is the name of the file that stores a membership.
 const membershipFile = "MEMBERSHIP"
 
-// membershipVersion is its version.
+// membershipVersion is the format version of membershipFile.
 const membershipVersion = 1
 
-// membership says which cluster a data directory belongs to. It is on the disk before the node acts on
-// it.
+// membership records which cluster a data directory belongs to. It is saved before the node acts on it.
 type membership struct {
 	Version   int    `json:"version"`
 	Directory string `json:"directory"` // random id of the data directory
 	Node      string `json:"node"`
-	Boot      uint64 `json:"boot"` // rises with each start, and at an interval while the node runs
+	Boot      uint64 `json:"boot"` // the boot number, which increases at each start and periodically
 	// Boots are the boot numbers that the catalog may have: see catalog.Boots.
 	Boots []uint64 `json:"boots,omitempty"`
-	// LogMark has been durable in the raft log. A log with a lower mark is an older copy, or was lost.
+	// LogMark is the newest mark that was durably written to the Raft log. A log with a lower mark is outdated or was lost.
 	LogMark uint64 `json:"log_mark,omitempty"`
-	// Cluster is empty until the node has founded or joined a cluster.
+	// Cluster is the cluster ID. It is empty until the node has bootstrapped or joined a cluster.
 	Cluster string `json:"cluster,omitempty"`
 	Shards  int    `json:"shards,omitempty"`
-	// Founders are the nodes that founded the cluster, if this is one of them.
+	// Founders are the nodes that bootstrapped the cluster. It is empty unless this node is one of them.
 	Founders []founder `json:"founders,omitempty"`
-	// Founded is when that was, by the clock of this node.
+	// Founded is the time of the bootstrap by this node's clock, in Unix microseconds.
 	Founded int64 `json:"founded_us,omitempty"`
-	// ListedBy is the cluster that has stopped this node for good: see handleListed.
+	// ListedBy is the ID of another cluster that lists this node as a member, and has permanently stopped it. See handleListed.
 	ListedBy string `json:"listed_by,omitempty"`
-	// Leaving is how far the Leave of a transient node has come.
+	// Leaving records the progress of a transient node's Leave.
 	Leaving leaveStage `json:"leaving,omitempty"`
 }
 
-// leaveStage tells what a transient node has done to its own record from what an operator has done.
+// leaveStage records which change a transient node's Leave has made to the node's own catalog record. After a restart, it
+// distinguishes that change from a drain or removal by an operator.
 type leaveStage string
 
 const (
@@ -53,7 +53,7 @@ const (
 	leaveRemoving leaveStage = "removing"
 )
 
-// founder is a node that founds a cluster.
+// founder describes a node that bootstraps a cluster. Join requests use the same fields.
 type founder struct {
 	ID        string `json:"id"`
 	Directory string `json:"directory"`
@@ -66,12 +66,12 @@ func (m *membership) Encode() []byte {
 	m.Version = membershipVersion
 	body, err := json.Marshal(m)
 	if err != nil {
-		panic(err) // a struct of strings and numbers
+		panic(err) // cannot happen for a struct of strings and numbers
 	}
 	return wire.AppendChecksum(body)
 }
 
-// decodeMembership is the inverse of encode.
+// decodeMembership is the inverse of Encode.
 func decodeMembership(buf []byte) (*membership, error) {
 	corrupt := func(why string) (*membership, error) {
 		return nil, fmt.Errorf("%w: %s: %s", base.ErrCorrupt, membershipFile, why)
@@ -93,7 +93,7 @@ func decodeMembership(buf []byte) (*membership, error) {
 	return &m, nil
 }
 
-// loadFile returns what decode makes of a small file; the zero value if there is none.
+// loadFile loads and decodes a metadata file. It returns the zero value if the file does not exist.
 func loadFile[T any](files Files, name string, decode func([]byte) (T, error)) (v T, err error) {
 	buf, err := files.Load(name, func(buf []byte) error {
 		_, err := decode(buf)
@@ -105,8 +105,8 @@ func loadFile[T any](files Files, name string, decode func([]byte) (T, error)) (
 	return decode(buf)
 }
 
-// readMembership returns the membership of the directory, or a new one. An error is returned if the node
-// is given and is not that of the directory.
+// readMembership returns the directory's saved membership, or a new one if none is saved. It fails if node is not empty and
+// differs from the saved node ID.
 func readMembership(files Files, node string) (*membership, error) {
 	m, err := loadFile(files, membershipFile, decodeMembership)
 	if err != nil {
@@ -131,7 +131,7 @@ func newID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// maxBoots is the number of boots in a membership: so many starts in a row may fail to reach the catalog.
+// maxBoots bounds membership.Boots, which grows while consecutive boot numbers fail to reach the catalog.
 const maxBoots = 64
 
 // bootSpread is the greatest step between boot numbers. The step is random, so that two copies of a
@@ -140,7 +140,7 @@ const bootSpread = 1 << 20
 
 // KnownBoots returns the boot numbers that the catalog may have.
 func (m *membership) KnownBoots() []uint64 {
-	if len(m.Boots) == 0 && m.Boot != 0 { // written by the first release
+	if len(m.Boots) == 0 && m.Boot != 0 { // older files have only Boot
 		return []uint64{m.Boot}
 	}
 	return m.Boots
@@ -152,12 +152,12 @@ func (m *membership) NextBoot(now time.Time) {
 	m.Boots = m.KnownBoots()
 	m.Boot = max(m.Boot, uint64(max(now.UnixMicro(), 0))) + 1 + rand.Uint64N(bootSpread)
 	m.Boots = append(slices.Clone(m.Boots), m.Boot)
-	if len(m.Boots) > maxBoots { // the first is in the catalog, and one of the next may be: its answer may have been lost
+	if len(m.Boots) > maxBoots { // drop from the middle: the first is in the catalog, and an early one may be, unconfirmed
 		m.Boots = slices.Delete(m.Boots, maxBoots/2, maxBoots/2+1)
 	}
 }
 
-// Confirm records that a boot is in the catalog.
+// Confirm records that the catalog has the given boot number, and drops all earlier numbers.
 func (m *membership) Confirm(boot uint64) {
 	m.Boots = slices.DeleteFunc(slices.Clone(m.Boots), func(b uint64) bool { return b < boot })
 }

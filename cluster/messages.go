@@ -11,15 +11,15 @@ import (
 
 // joinRequest is the request of a node to become a member.
 type joinRequest struct {
-	Cluster string // its id
+	Cluster string // the cluster ID
 	Node    founder
 	Kind    catalog.NodeKind // sent only with methodEnter060 or a later one
 	// Protections are sent only with methodEnter070 or a later one.
 	Protections catalog.Protections
 }
 
-// Append appends cluster, id, directory, address, zone, the kind unless it is catalog.Durable and nothing follows, and the
-// protections if they are declared.
+// Append appends the encoded request: the cluster ID, and the node's ID, directory ID, address and zone. The kind follows,
+// unless it is catalog.Durable and no protections are declared. Declared protections come last.
 func (q *joinRequest) Append(buf []byte) []byte {
 	for _, s := range []string{q.Cluster, q.Node.ID, q.Node.Directory, q.Node.Addr, q.Node.Zone} {
 		buf = wire.AppendString(buf, s)
@@ -44,7 +44,7 @@ func decodeJoin(buf []byte) (q joinRequest, err error) {
 		if r.Len() > 0 {
 			q.Protections = catalog.ReadProtections(r)
 		}
-		needless := q.Kind == catalog.Durable && !q.Protections.Declared() // each request has one form
+		needless := q.Kind == catalog.Durable && !q.Protections.Declared() // each request has exactly one valid encoding
 		if needless || q.Kind > catalog.NoReplicas {
 			r.Fail("node kind %d", q.Kind)
 		}
@@ -55,10 +55,10 @@ func decodeJoin(buf []byte) (q joinRequest, err error) {
 	return q, nil
 }
 
-// directoryBytes is how long the id of a directory is.
+// directoryBytes is the length of a directory ID.
 const directoryBytes = 32
 
-// encodeIdentity returns the id of a directory, and 8 bytes with the boot number.
+// encodeIdentity returns the response to methodIdentify: the directory ID, followed by the boot number in 8 bytes.
 func encodeIdentity(directory string, boot uint64) []byte {
 	return binary.BigEndian.AppendUint64([]byte(directory), boot)
 }
@@ -77,7 +77,7 @@ type nodeUsage struct {
 	Version string
 }
 
-// Append appends what a node answers.
+// Append appends the encoded response to methodDisk.
 func (u nodeUsage) Append(buf []byte) []byte {
 	return wire.AppendString(wire.AppendUint64(buf, uint64(u.Bytes)), u.Version[:min(len(u.Version), maxNameBytes)])
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// observe observes the cluster. It asks the nodes before it reads the catalog: so a replica that is in
-// a raft group and not in the catalog has been removed from the catalog.
+// observe collects the gossip view, the status of all replicas and the catalog. It reads the catalog last. A replica that is in
+// a Raft group but not in the catalog must therefore have been removed from the catalog, and cannot be a new one.
 func (c *Cluster) observe(ctx context.Context) (*placement.Observation, error) {
 	o, asked := &placement.Observation{View: *c.gossipView(), SlowDisk: c.host.Load().SavesSlowly()}, c.Members()
 	o.Answers = peer.AskEach(ctx, rpcTimeout, asked, func(ctx context.Context, node string) ([]replication.ReplicaStatus, error) {
@@ -23,14 +23,14 @@ func (c *Cluster) observe(ctx context.Context) (*placement.Observation, error) {
 	o.Interrupted = ctx.Err() != nil
 	state, err := c.readCatalog(ctx)
 	if joined := slices.DeleteFunc(c.Members(), func(id string) bool { return slices.Contains(asked, id) }); err == nil && len(joined) > 0 {
-		maps.Copy(o.Answers, c.askStatus(ctx, joined...)) // they would count as down
+		maps.Copy(o.Answers, c.askStatus(ctx, joined...)) // or the new members would count as down
 		state, err = c.readCatalog(ctx)
 	}
 	o.State = state
 	return o, err
 }
 
-// shardBytes returns about how much data a shard has.
+// shardBytes returns the approximate size of one shard.
 func (c *Cluster) shardBytes() int64 {
 	if c.cfg.ShardBytes != nil {
 		return c.cfg.ShardBytes()
@@ -38,7 +38,7 @@ func (c *Cluster) shardBytes() int64 {
 	return c.host.Load().ShardBytes()
 }
 
-// readCatalog returns the catalog as it is now.
+// readCatalog returns the current catalog, using a linearizable read.
 func (c *Cluster) readCatalog(ctx context.Context) (*catalog.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()

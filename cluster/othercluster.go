@@ -21,8 +21,9 @@ import (
 // alertOtherCluster is raised, with a member's id, while a node of another cluster responds at that member's address.
 const alertOtherCluster = "other_cluster:"
 
-// newClusterAge is how long after its bootstrap a cluster of one node can be stopped. Machines return from a power failure
-// within that time. An older cluster is in use, and must survive somebody starting the machines of a retired one.
+// newClusterAge is how long after its bootstrap a one-node cluster can be stopped by another cluster that lists the node.
+// That is long enough for the other machines to return from a power failure. An older cluster is presumably in use, and must
+// keep running if somebody starts the machines of a retired cluster.
 const newClusterAge = time.Hour
 
 // warnWithoutPeers logs, once per start, that this member would not find its cluster again with an empty disk.
@@ -44,12 +45,13 @@ type sightings struct {
 	byMember map[string]sighting
 }
 
+// sighting is the state of one member's address at which another cluster responds.
 type sighting struct {
-	seen time.Time // by the latest probe
-	told time.Time // when this node last tried to stop it
+	seen time.Time // when a probe last found the other cluster
+	told time.Time // when this node last told the node at that address to stop
 }
 
-// note records the result of a probe, and reports whether it is time to tell the node again.
+// note records whether a probe found another cluster at a member's address. It reports whether it is time to call tellListed.
 func (s *sightings) note(member string, found bool) (tell bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,7 +71,7 @@ func (s *sightings) note(member string, found bool) (tell bool) {
 	return tell
 }
 
-// retell makes the next probe of a member tell it again.
+// retell makes the next call of note for a member return true, so that a failed tellListed is retried at once.
 func (s *sightings) retell(member string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,15 +88,15 @@ func (s *sightings) has(member string) bool {
 	return time.Since(s.byMember[member].seen) < stableTime
 }
 
-// checkOtherCluster acts on how a probe of a member has ended.
+// checkOtherCluster records whether a probe of a member reached another cluster, and if so tells the node there to stop.
 func (c *Cluster) checkOtherCluster(ctx context.Context, member string, probeErr error) {
-	if errors.Is(probeErr, mux.ErrOtherNode) { // whose cluster shows only to a request for any node
+	if errors.Is(probeErr, mux.ErrOtherNode) { // the wrong node reveals its cluster only to a request without a node ID
 		probeErr = c.probeAddress(ctx, member)
 	}
 	if c.sightings.note(member, errors.Is(probeErr, peer.ErrOtherCluster)) {
 		if err := c.tellListed(ctx, member); err != nil {
 			c.cfg.Logger.Debug("cannot tell a node of another cluster that it is a member of this one", "member", member, "error", err)
-			c.sightings.retell(member) // it may be about to accept writes
+			c.sightings.retell(member) // retry soon, since that node may be about to accept writes
 		}
 	}
 }
@@ -112,11 +114,12 @@ func (c *Cluster) probeAddress(ctx context.Context, member string) error {
 	return err
 }
 
-// tellListed tells the node at a member's address that this cluster lists it: at once, and again if a quorum confirms that now.
+// tellListed tells the node at a member's address that this cluster lists it. It sends one notice based on the cached catalog,
+// and a second one after confirming the membership with a quorum read.
 func (c *Cluster) tellListed(ctx context.Context, member string) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	_ = c.sendListing(ctx, c.catalog.State(), member, methodListedLocally) // releases up to 0.6.0 reject it
+	_ = c.sendListing(ctx, c.catalog.State(), member, methodListedLocally) // releases up to 0.6.0 reject this method
 	state, err := c.readCatalog(ctx)
 	if err != nil {
 		return err
@@ -140,8 +143,9 @@ func (c *Cluster) sendListing(ctx context.Context, state *catalog.State, member 
 	return err
 }
 
-// handleListed stops this node for good if it has just bootstrapped a cluster from nothing, alone, although another cluster
-// lists it. A node that was restored, recovered or standalone before has data that an operator chose, and continues.
+// handleListed serves methodListed. It permanently stops this node if the node has just bootstrapped a one-node cluster from an
+// empty directory, although another cluster lists it as a member. A node with restored, recovered or standalone data keeps
+// running, because an operator chose that data.
 func (c *Cluster) handleListed(request []byte) ([]byte, error) {
 	listing, err := decodeJoin(request)
 	if err != nil {
@@ -155,7 +159,7 @@ func (c *Cluster) handleListed(request []byte) ([]byte, error) {
 		return nil, nil
 	}
 	c.membershipMu.Lock()
-	c.membership.ListedBy = listing.Cluster // or a supervisor would restart the node, and it would no longer be new
+	c.membership.ListedBy = listing.Cluster // persisted, or a restart would make the node serve again
 	err = c.saveLocked()
 	c.membershipMu.Unlock()
 	c.fence(errListed(c.cfg.NodeID, listing.Cluster))

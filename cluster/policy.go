@@ -15,11 +15,10 @@ import (
 	"github.com/distributedcache/cache/internal/mux"
 )
 
-// PolicyFile has the roles and tokens of a node by itself. In a cluster they are in the
-// catalog.
+// PolicyFile holds the policy, that is, the roles and tokens, of a standalone node. A cluster keeps its policy in the catalog.
 const PolicyFile = "POLICY"
 
-// EncodePolicy returns the records of a policy as PolicyFile has them.
+// EncodePolicy encodes role and token records as the contents of a PolicyFile.
 func EncodePolicy(items []base.Item) ([]byte, error) {
 	state, err := catalog.Build(items)
 	if err != nil {
@@ -28,7 +27,7 @@ func EncodePolicy(items []base.Item) ([]byte, error) {
 	return state.Encode(), nil
 }
 
-// DecodePolicy is the inverse of EncodePolicy. A file that is not there has no records.
+// DecodePolicy is the inverse of EncodePolicy. An empty or missing file has no records.
 func DecodePolicy(buf []byte) ([]base.Item, error) {
 	if len(buf) == 0 {
 		return nil, nil
@@ -45,16 +44,16 @@ func LoadPolicy(files Files) ([]base.Item, error) {
 	return loadFile(files, PolicyFile, DecodePolicy)
 }
 
-// RecoverPolicy saves the roles and tokens of a cluster as the PolicyFile of a node by itself. from are the files of
-// nodes of the cluster; the newest catalog among them counts, of several the first. RecoverPolicy returns the number of roles and tokens,
-// and the time of the last change of that catalog. The error wraps base.ErrCorrupt if no node has a catalog that can
-// be read. It also saves the eviction rules, as the EvictionFile.
+// RecoverPolicy saves a cluster's roles and tokens as the PolicyFile of a standalone node, and its eviction rules as the
+// EvictionFile. from holds the files of the cluster's nodes. The newest catalog among them is used, and the first one on a tie.
+// RecoverPolicy returns the number of roles and tokens, and the time of that catalog's last change. The error wraps
+// base.ErrCorrupt if no node has an intact catalog.
 func RecoverPolicy(from []Files, into Files) (count int, at time.Time, err error) {
 	var newest *catalog.State
 	var faults []error
 	for _, files := range from {
 		state, err := loadFile(files, catalogFile, catalog.Decode)
-		if diskio.IsUnreadable(err) { // an older catalog may have tokens that were revoked
+		if diskio.IsUnreadable(err) { // falling back to an older catalog could revive revoked tokens
 			return 0, at, err
 		}
 		faults = append(faults, err)
@@ -82,19 +81,18 @@ func RecoverPolicy(from []Files, into Files) (count int, at time.Time, err error
 }
 
 const (
-	// policyTimeout is for how long sessions are served after this node's catalog was last confirmed to be
-	// the newest. Other nodes may have a newer policy by then.
+	// policyTimeout is how long sessions are served after the cached catalog was last confirmed to be current.
+	// After that time, the policy may have changed without this node knowing.
 	policyTimeout = 10 * time.Second
-	// confirmInterval is how often a node without a replica of the catalog has its copy confirmed, if there
-	// are roles.
+	// confirmInterval is how often a node without a catalog replica confirms its cached catalog, if there are any roles.
 	confirmInterval = policyTimeout / 5
-	// pushTimeout bounds how long a change waits for members that do not answer. They serve no session
-	// after policyTimeout.
+	// pushTimeout bounds how long a policy change waits for unresponsive nodes. Such nodes stop serving sessions after
+	// policyTimeout.
 	pushTimeout = 2 * tick
 )
 
-// Policy returns the roles and tokens of the cluster. The error wraps base.ErrUnavailable if
-// this node has been cut off from the catalog for too long to rely on what it knows.
+// Policy returns the roles and tokens of the cluster. The error wraps base.ErrUnavailable if the cached catalog has not been
+// confirmed to be current within policyTimeout.
 func (c *Cluster) Policy() (*access.Policy, error) {
 	p := c.policy.Parse(c.catalog.State())
 	if p.Err != nil {
@@ -111,8 +109,9 @@ func errUnconfirmed() error {
 		base.ErrUnavailable, policyTimeout)
 }
 
-// AwaitPolicy is Policy for a caller that can wait. A node that has just been started does not know yet whether its catalog is the
-// newest: the call waits until it does, ctx ends, or policyTimeout has passed since the start. For an empty policy see confirmEmptyPolicy.
+// AwaitPolicy is like Policy, but can wait. A node that has just started does not know yet whether its catalog is current.
+// The call waits until the catalog is confirmed, ctx is done, or policyTimeout has passed since the start.
+// For an empty policy, see confirmEmptyPolicy.
 func (c *Cluster) AwaitPolicy(ctx context.Context) (*access.Policy, error) {
 	policy, err := c.Policy()
 	if err == nil && c.policy.Age() > policyTimeout {
@@ -129,8 +128,8 @@ func (c *Cluster) AwaitPolicy(ctx context.Context) (*access.Policy, error) {
 	return c.Policy()
 }
 
-// confirmEmptyPolicy reads the catalog. A node does not keep an empty policy confirmed, and the first role or token
-// may have been made while it was away. The call waits for at most policyTimeout.
+// confirmEmptyPolicy reads the current catalog, and returns its policy. Nodes do not confirm an empty policy in the background,
+// so the first role or token may have been created while this node was unreachable. The call waits for at most policyTimeout.
 func (c *Cluster) confirmEmptyPolicy(ctx context.Context) (*access.Policy, error) {
 	limited, cancel := context.WithTimeout(ctx, policyTimeout)
 	defer cancel()
@@ -175,10 +174,10 @@ func (c *Cluster) ChangePolicy(ctx context.Context, fn func(*access.Policy) ([]b
 	return nil
 }
 
-// ClosePolicy does nothing: it is there for the interface that a node without a cluster implements, too.
+// ClosePolicy does nothing. It satisfies an interface that the policy store of a standalone node also implements.
 func (c *Cluster) ClosePolicy() {}
 
-// pushCatalog sends a State to all nodes, and waits until they and this node have saved it.
+// pushCatalog sends state to all nodes, and waits up to pushTimeout until they and this node have saved it.
 func (c *Cluster) pushCatalog(ctx context.Context, state *catalog.State) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pushTimeout)
 	defer cancel()
@@ -198,7 +197,8 @@ func (c *Cluster) pushCatalog(ctx context.Context, state *catalog.State) {
 	calls.Wait()
 }
 
-// pushTo sends an encoded State to a node, and repeats that while the node seems to run: a busy one still serves the old policy.
+// pushTo sends an encoded catalog to a node. It retries while the node appears to be running, because a busy node would keep
+// serving the old policy.
 func (c *Cluster) pushTo(ctx context.Context, n *catalog.NodeRecord, state []byte) error {
 	if !n.Member() {
 		var cancel context.CancelFunc
@@ -220,8 +220,8 @@ func (c *Cluster) pushTo(ctx context.Context, n *catalog.NodeRecord, state []byt
 	}
 }
 
-// awaitSaved waits until followLoop has saved a State that this node uses, or has failed to, for at most pushTimeout. A node whose disk
-// hangs does not wait.
+// awaitSaved waits up to pushTimeout until followLoop has tried to save state or a newer catalog. It returns at once if this node
+// has not cached such a catalog, or if its disk hangs.
 func (c *Cluster) awaitSaved(ctx context.Context, state *catalog.State) {
 	for end := time.Now().Add(pushTimeout); time.Now().Before(end) && c.catalog.State().Epoch() >= state.Epoch() && !c.hangs.Load(); {
 		ended := c.saveEnded.Changed()
@@ -231,7 +231,7 @@ func (c *Cluster) awaitSaved(ctx context.Context, state *catalog.State) {
 	}
 }
 
-// handlePush takes over a State that another member has written.
+// handlePush caches and saves a catalog that another node has sent with pushCatalog.
 func (c *Cluster) handlePush(ctx context.Context, request []byte) error {
 	state, err := catalog.Decode(slices.Clone(request))
 	if err != nil {
@@ -240,7 +240,7 @@ func (c *Cluster) handlePush(ctx context.Context, request []byte) error {
 	if !c.isOurs(state) {
 		return fmt.Errorf("%w: the catalog belongs to another cluster", base.ErrInvalid)
 	}
-	if c.catalog.State().Founded() { // else only the catalog itself is believed, see Cluster.catalogLost
+	if c.catalog.State().Founded() { // otherwise only the catalog shard is trusted; see Cluster.catalogLost
 		c.catalog.Update(state)
 	}
 	c.confirmPolicy(ctx)
@@ -248,9 +248,9 @@ func (c *Cluster) handlePush(ctx context.Context, request []byte) error {
 	return nil
 }
 
-// confirmPolicy confirms with a read at the leader of the catalog that this node has the newest one,
-// unless that was done confirmInterval ago or there are no roles. Answers of other nodes would not do:
-// those of a minority could confirm one another.
+// confirmPolicy confirms that the cached catalog is current, with a linearizable read of the catalog shard. It does nothing if
+// there are no roles, or if the last confirmation is younger than confirmInterval. Asking other nodes would not be enough,
+// because nodes in a minority could keep confirming each other.
 func (c *Cluster) confirmPolicy(ctx context.Context) {
 	if c.policy.Age() < confirmInterval || len(c.policy.Parse(c.catalog.State()).Items) == 0 {
 		return
@@ -261,8 +261,8 @@ func (c *Cluster) confirmPolicy(ctx context.Context) {
 	}
 }
 
-// soloPolicy returns the roles and tokens that the node had before it founded a cluster, for the first
-// catalog. If they are damaged the cluster begins without any, which grants no access; the error says that they cannot be read for now.
+// soloPolicy returns the writes that copy the roles and tokens of a formerly standalone node into the initial catalog. If their
+// file is corrupt, the cluster starts without any, which grants no access. An error means that the file is unreadable for now.
 func (c *Cluster) soloPolicy() ([]base.Write, error) {
 	items, err := LoadPolicy(c.cfg.Files)
 	if err != nil && !errors.Is(err, base.ErrCorrupt) {

@@ -14,29 +14,29 @@ import (
 	"github.com/distributedcache/cache/internal/mux"
 )
 
-// Liveness probes, for Cache.Members and for the alerts of watch.go. They are a request of their own because older nodes reject
-// gossip metadata with unknown fields, and because gossip needs several seconds to notice a crash.
+// Presence probes check which nodes are alive, for Cache.Members and for the alerts of watch.go. They are separate from gossip,
+// because older nodes reject gossip metadata with unknown fields, and because gossip needs several seconds to notice a crash.
 const (
 	// presenceInterval is the time between probes of one member. It grows by presencePerMember
 	// beyond 25 members, which bounds the probes at 100 per second and node.
 	presenceInterval  = 250 * time.Millisecond
 	presencePerMember = 10 * time.Millisecond
-	// presenceTimeout bounds one probe. A member that lets it expire is down.
+	// presenceTimeout bounds one probe. A single timeout marks a member as down.
 	presenceTimeout = 2500 * time.Millisecond
 	// presenceFailures consecutive errors mark a member as down. A single one may be a broken connection.
 	presenceFailures = 2
 	// quorumTimeout is how long a node counts as serving without reaching a majority.
 	quorumTimeout = 3 * time.Second
-	// A probe from a member shows that it runs: for heardBriefly, in which its next one is due, and for heardTimeout if ours
-	// were failing by then.
+	// An incoming probe proves that its sender is running. The proof lasts for heardBriefly, by when the next probe is due.
+	// It lasts for heardTimeout if this node's own probes of the sender were already failing when it arrived.
 	heardBriefly, heardTimeout = watchInterval * 3 / 2, 5 * time.Second
 )
 
-// presence holds the results of the probes. Until somebody calls Members, only the watched members are probed, less often and
-// without their labels.
+// presence holds the results of the probes. Until some node calls Cache.Members, only the watched members (see watchedMembers)
+// are probed, less often and without asking for their labels.
 type presence struct {
 	demand sync.Once
-	wanted chan struct{} // closed by want
+	wanted chan struct{} // closed once all nodes are to be probed; see want
 	probed chan struct{} // closed when every member has been probed once
 	news   chan struct{} // signals that a probeResult has changed
 
@@ -46,15 +46,16 @@ type presence struct {
 	quorumAt time.Time            // when this node last reached a majority
 }
 
+// peerPresence is the probe state of one other node.
 type peerPresence struct {
 	probeResponse // the last response
 	answered      time.Time
 	failures      int
 	probing       bool
 	result        probeResult
-	cause         base.LinkCause // of the last probe
+	cause         base.LinkCause // why the last probe failed; "" if it succeeded
 	failingSince  time.Time      // when the probes began to fail
-	lostPackets   time.Time      // when one last failed by base.LinkLargePackets
+	lostPackets   time.Time      // when a probe last failed with base.LinkLargePackets
 	absent        time.Time      // when the member last showed no sign of life, or was starting
 }
 
@@ -76,6 +77,7 @@ func newPresence() *presence {
 	}
 }
 
+// want switches from probing the watched members to probing all participants.
 func (p *presence) want() { p.demand.Do(func() { close(p.wanted) }) }
 
 // Presence returns all participants, ordered by id. The first call extends the probes to all of them, and waits for one round.
@@ -105,7 +107,7 @@ func (c *Cluster) Presence() []base.Member {
 	for i := range members {
 		n, _ := state.Node(members[i].ID)
 		members[i].NoReplicas = n.Kind == catalog.NoReplicas
-		if members[i].Self { // which may have been forgotten
+		if members[i].Self { // the catalog may have forgotten this node
 			members[i].NoReplicas = c.cfg.NoReplicas
 		}
 	}
@@ -123,7 +125,7 @@ func (c *Cluster) ownPresence() probeResponse {
 	select {
 	case <-p.probed:
 	default:
-		quorum = true // only a probe that just arrived gets here, so the network works
+		quorum = true // no round has finished yet, but the incoming probe shows that the network works
 	}
 	own := probeResponse{
 		Started: c.cfg.Started,
@@ -141,11 +143,12 @@ func (c *Cluster) handlePresence() ([]byte, error) {
 	return c.ownPresence().Append(nil), nil
 }
 
+// presencePause returns the time between two rounds of probes of all participants.
 func (c *Cluster) presencePause() time.Duration {
 	return max(presenceInterval, time.Duration(len(c.Participants()))*presencePerMember)
 }
 
-// presenceLoop probes the watched members and, from the first demand, all of them.
+// presenceLoop probes the watched members, and switches to probing all participants once presence.want has been called.
 func (c *Cluster) presenceLoop(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
@@ -162,7 +165,7 @@ func (c *Cluster) presenceLoop(ctx context.Context) {
 	close(c.presence.probed)
 	for c.sleep(ctx, c.presencePause()) == nil {
 		c.probeMembers(ctx, &probes, c.Participants(), c.probePresence)
-		c.noteQuorum() // a cluster of one has no probe that would do so
+		c.noteQuorum() // a one-node cluster has no probes that would call it
 	}
 }
 
@@ -178,7 +181,7 @@ func (p *presence) isWanted() bool {
 // probeFunc asks a member for a sign of life. An error means that there was none.
 type probeFunc func(ctx context.Context, id string, peer *peerPresence) error
 
-// probeMembers starts a probe for each of some members that has none in flight, and forgets all others.
+// probeMembers starts a probe of each node in ids that has none in flight. It drops the state of all nodes that are not in ids.
 func (c *Cluster) probeMembers(ctx context.Context, probes *sync.WaitGroup, ids []string, probe probeFunc) {
 	p, alive := c.presence, c.gossipView().Alive
 	p.mu.Lock()
@@ -258,7 +261,7 @@ func (p *presence) heardFrom(id string) time.Time {
 	return p.heard[id]
 }
 
-// signsOf reports whether probes in either direction show that a member runs, and whether its port refused the last one.
+// signsOf reports whether probes in either direction show that a member is running, and whether its port refused the last probe.
 func (p *presence) signsOf(id string) (runs, refused bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -269,7 +272,7 @@ func (p *presence) signsOf(id string) (runs, refused bool) {
 	return p.runs(id, peer), peer.cause == base.LinkRefused
 }
 
-// runs is the first result of signsOf. The caller holds p.mu.
+// runs reports whether probes in either direction show that a member is running. The caller holds p.mu.
 func (p *presence) runs(id string, peer *peerPresence) bool {
 	heard, limit := p.heard[id], heardBriefly
 	if heard.After(peer.failingSince) {
@@ -291,7 +294,7 @@ func (p *presence) losingPackets() (ids []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, peer := range p.peers {
-		if time.Since(peer.lostPackets) < stableTime { // other probes time out before the handshake does
+		if time.Since(peer.lostPackets) < stableTime { // remembered, since other probes time out before they learn the cause
 			ids = append(ids, id)
 		}
 	}
@@ -308,7 +311,7 @@ func (p *presence) resultOf(id string) probeResult {
 	return notProbed
 }
 
-// probeLiveness uses a request that does not make the member probe all others in turn.
+// probeLiveness probes a member with methodIdentify. Unlike methodPresence, that does not make the member probe all other nodes.
 func (c *Cluster) probeLiveness(ctx context.Context, id string, peer *peerPresence) error {
 	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
 	defer cancel()
@@ -331,6 +334,7 @@ func (c *Cluster) isStarting(ctx context.Context, id string) bool {
 	return errors.Is(err, base.ErrUnavailable)
 }
 
+// probePresence is the probeFunc that also asks for the node's labels, and for whether it is serving.
 func (c *Cluster) probePresence(ctx context.Context, id string, peer *peerPresence) error {
 	ctx, cancel := context.WithTimeout(ctx, presenceTimeout)
 	defer cancel()
@@ -352,7 +356,7 @@ func (p *peerPresence) record(response []byte, err error, timedOut bool) {
 	switch {
 	case err == nil:
 		if p.probeResponse, err = decodePresence(response); err != nil {
-			p.probeResponse = probeResponse{Serving: true} // a later format
+			p.probeResponse = probeResponse{Serving: true} // the node is alive, but uses a newer encoding
 		}
 	case errors.Is(err, base.ErrInvalid): // an older release, which does not know the request
 		p.probeResponse = probeResponse{Serving: true}
@@ -367,8 +371,8 @@ func (p *peerPresence) record(response []byte, err error, timedOut bool) {
 	p.answered, p.failures = time.Now(), 0
 }
 
-// noteQuorum advances quorumAt to the latest time at which this node reached a majority of the
-// members or of the catalog's replicas. The latter covers small and even-sized clusters.
+// noteQuorum advances quorumAt to the latest time at which this node reached either a majority of the members, or a majority
+// of the catalog's replicas. The second rule covers small clusters, and those with an even number of members.
 func (c *Cluster) noteQuorum() {
 	sets := [][]string{c.Members(), c.replicaNodes(base.CatalogGroup)}
 	p := c.presence

@@ -12,14 +12,14 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// rolloutGate keeps a transient node unready while replicas move, so that a rollout stops no further pod meanwhile.
+// rolloutGate keeps a transient node unready while replicas move, so that a Kubernetes rollout does not stop the next pod too soon.
 type rolloutGate struct {
-	open    atomic.Bool  // for the rest of this start
+	open    atomic.Bool  // the check has passed, which holds until the process exits
 	checked atomic.Int64 // when the members were last asked, in Unix nanoseconds
 }
 
-// CheckCopies returns nil once all groups have had the working voters that the live nodes can supply, and an error that wraps
-// base.ErrUnavailable until then. It concerns only transient nodes with replicas.
+// CheckCopies returns an error that wraps base.ErrUnavailable until every group has as many healthy voters as the live nodes
+// can supply. After its first success it always returns nil. It applies only to transient nodes with replicas.
 func (c *Cluster) CheckCopies(ctx context.Context) error {
 	if c.cfg.kind() != catalog.Transient || c.rollout.open.Load() {
 		return nil
@@ -28,7 +28,7 @@ func (c *Cluster) CheckCopies(ctx context.Context) error {
 }
 
 func (g *rolloutGate) check(ctx context.Context, c *Cluster) error {
-	next := time.Unix(0, g.checked.Load()).Add(tick) // a check costs each leader a barrier
+	next := time.Unix(0, g.checked.Load()).Add(tick) // rate limit: each check makes every leader confirm with a quorum
 	if c.sleep(ctx, time.Until(next)) != nil {
 		return fmt.Errorf("%w: replicas may still be moving", base.ErrUnavailable)
 	}

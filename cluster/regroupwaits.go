@@ -11,13 +11,13 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// regroupWait says why shards keep their groups although they should have others.
+// regroupWait records why a needed regrouping is blocked, and since when.
 type regroupWait struct {
 	reason string
 	since  time.Time
 }
 
-// setWaits records why shards are not regrouped now; "" if they need not be, or are.
+// setWaits records why regrouping is blocked. reason is "" if no regrouping is needed, or if it is making progress.
 func (c *Cluster) setWaits(reason string) {
 	r := c.reconciler
 	if reason == "" {
@@ -41,8 +41,8 @@ func (c *Cluster) regroupingFailed(cause error) {
 	c.setWaits(cause.Error())
 }
 
-// RegroupWaits returns why shards keep their groups although they should have others, and for how long that has been
-// so; "" if they have the right ones, or this node does not lead the catalog.
+// RegroupWaits returns why a needed regrouping is blocked, and for how long it has been. The reason is "" if nothing is blocked,
+// or if this node does not lead the catalog.
 func (c *Cluster) RegroupWaits() (reason string, since time.Duration) {
 	if w := c.reconciler.waits.Load(); w != nil {
 		return w.reason, time.Since(w.since)
@@ -50,13 +50,14 @@ func (c *Cluster) RegroupWaits() (reason string, since time.Duration) {
 	return "", 0
 }
 
-// maxRefusals is the number of attempts to start as many groups as an operator wants, maxFailedPieces those to divide groups that have to
-// be copied: on a busy disk the copy of a whole group may take longer than all of them, and the raft log grows meanwhile.
+// maxRefusals is the number of failed attempts after which an operator's group count is discarded. maxFailedPieces is the number
+// after which groups are transferred whole instead of being split first. It is higher because, on a busy disk, transferring
+// a whole group may take longer than all those attempts, and the Raft log grows in the meantime.
 const maxRefusals, maxFailedPieces = 2, 5
 
-// refuseGroups forgets the number of groups that an operator wants once the nodes have failed to start so many, though
-// all answer: they would go on trying, and have no time for anything else. The catalog refuses what no node can run; this
-// is for nodes that are slower.
+// refuseGroups discards an operator's group count once the nodes have repeatedly failed to start that many groups, although all
+// of them respond. Otherwise they would keep trying, and have no time for other work. The catalog already rejects counts that
+// no node can run, so this only matters for unusually slow nodes.
 func (c *Cluster) refuseGroups(ctx context.Context, o *placement.Observation, m catalog.Regrouping) error {
 	if c.reconciler.givenUp < maxRefusals || m.Wanted != len(m.Targets) || o.Started(m) {
 		return nil
@@ -68,7 +69,7 @@ func (c *Cluster) refuseGroups(ctx context.Context, o *placement.Observation, m 
 	return c.forgetGroups(ctx, m.Wanted)
 }
 
-// forgetGroups leaves the number of groups to the cluster, unless an operator has asked for another number meanwhile.
+// forgetGroups makes the group count automatic again, unless an operator has since asked for a count other than wanted.
 func (c *Cluster) forgetGroups(ctx context.Context, wanted int) error {
 	_, err := c.edit(ctx, func(s *catalog.State) ([]base.Write, error) {
 		if s.Regrouping().Wanted != wanted {
@@ -79,7 +80,7 @@ func (c *Cluster) forgetGroups(ctx context.Context, wanted int) error {
 	return err
 }
 
-// stillRegrouping is the error of a Regroup that has ended before the shards have their groups.
+// stillRegrouping returns the error of a Regroup call that ends before the regrouping is complete.
 func stillRegrouping(waits string, err error) error {
 	if waits != "" {
 		return fmt.Errorf("regrouping is still pending and is blocked: %s: %w", waits, err)

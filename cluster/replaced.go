@@ -16,7 +16,7 @@ import (
 type replacement struct {
 	mu        sync.Mutex // a leaf lock; protects the fields below
 	lastHeard time.Time  // when a member last responded
-	lastOther time.Time  // when a node of another cluster last did
+	lastOther time.Time  // when a node of another cluster last responded
 }
 
 // note records how a request to a member or a peer has ended.
@@ -30,7 +30,7 @@ func (r *replacement) note(err error) {
 	}
 }
 
-// isCertain reports whether no member has responded for stableTime, while another cluster has just done so.
+// isCertain reports whether the cluster has been replaced: no member has responded for stableTime, but another cluster just has.
 func (r *replacement) isCertain() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -38,7 +38,8 @@ func (r *replacement) isCertain() bool {
 }
 
 // stopIfReplaced fences a node without replicas whose cluster has been replaced, so that its program restarts and joins the new one.
-// The node cannot join in place, because the locks and versions of its callers belong to the old history. A node with data only alerts.
+// The node cannot join in place, because the locks and versions of its callers belong to the old history.
+// A node with replicas only raises an alert.
 func (c *Cluster) stopIfReplaced() {
 	if !c.cfg.NoReplicas || c.closing.Load() || c.host.Load().Err() != nil {
 		return
@@ -56,7 +57,7 @@ func (c *Cluster) stopIfReplaced() {
 	}
 }
 
-// resolvePeers returns an address for each node that Peers lead to now.
+// resolvePeers returns Config.Peers, followed by one address for each node that their names currently resolve to.
 func (c *Cluster) resolvePeers() (addrs []string) {
 	if c.cfg.Each == nil {
 		return c.cfg.Peers

@@ -11,8 +11,8 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// startCatalog starts this node's replica of the catalog, if it has or founds one. All other
-// replicas are started by applyCatalog.
+// startCatalog starts this node's replica of the catalog, if it has one, or is a founder that must create one.
+// applyCatalog starts all other replicas.
 func (c *Cluster) startCatalog(ctx context.Context, host *replication.Host) error {
 	rec, known := c.catalog.State().Group(base.CatalogGroup)
 	if !known {
@@ -27,9 +27,9 @@ func (c *Cluster) startCatalog(ctx context.Context, host *replication.Host) erro
 	former := func(r replication.LocalReplica) bool { return r.Group == rec.Group && r.Replica != mine.ID }
 	switch {
 	case known && err == nil && slices.ContainsFunc(local, former):
-		return nil // it was removed, but a log that lost its end has it again: applyCatalog removes it first
+		return nil // a removed replica reappeared after the log lost its tail; applyCatalog deletes it first
 	case !known && c.catalogDamaged && !slices.Contains(local, replication.LocalReplica{Group: rec.Group, Replica: mine.ID}):
-		return err // the catalog may have moved elsewhere since
+		return err // the replica may have moved to another node since the bootstrap
 	}
 	err = host.StartReplica(ctx, replicaSpec(&rec, mine))
 	if errors.Is(err, base.ErrCorrupt) && host.Err() == nil {
@@ -44,10 +44,10 @@ func (c *Cluster) followLoop(ctx context.Context) {
 		changed := c.catalog.Changed()
 		state := c.catalog.State()
 		if err := c.checkMember(state); err != nil {
-			if errors.Is(err, base.ErrRemoved) { // at its next start the others may refuse to tell this node
+			if errors.Is(err, base.ErrRemoved) { // save the removal, since the others may refuse this node at its next start
 				_ = c.saveCatalog(state)
 			}
-			if c.removingSelf.Load() > 0 { // it is about to be closed
+			if c.removingSelf.Load() > 0 { // the node removed itself, and is about to be closed
 				_ = c.poll(ctx)
 				continue
 			}
@@ -69,7 +69,7 @@ func (c *Cluster) followLoop(ctx context.Context) {
 	}
 }
 
-// applyCatalog makes the replicas of this node those that the catalog assigns to it.
+// applyCatalog starts and removes local replicas until they match those that the catalog assigns to this node.
 func (c *Cluster) applyCatalog(ctx context.Context, state *catalog.State) {
 	if !state.Founded() {
 		return
@@ -86,7 +86,7 @@ func (c *Cluster) applyCatalog(ctx context.Context, state *catalog.State) {
 	}
 	_, known := state.Node(c.cfg.NodeID)
 	done, damaged := c.removeUnassigned(ctx, host, state, assigned), map[base.GroupID]uint64{}
-	if !holds && hasData(host) { // of no replica, or of a group that has ended: then the node is not empty before that is deleted
+	if !holds && hasData(host) { // leftover data, or that of a replaced group, must go before the node counts as empty
 		c.leftoversRemoved = false
 	}
 	if known && done && !c.leftoversRemoved && !c.hasShards(host, state) {
@@ -116,9 +116,9 @@ func (c *Cluster) applyCatalog(ctx context.Context, state *catalog.State) {
 	}
 }
 
-// assignedReplicas returns the replicas that the catalog assigns to this directory, by shard. It is
-// not ok if the catalog has another directory for this node: then nothing is started, and nothing is
-// removed, since the replicas here may still be needed.
+// assignedReplicas returns the IDs of the replicas that the catalog assigns to this directory, by group. ok is false if the
+// catalog lists another directory for this node. The caller must then neither start nor remove anything, since the local
+// replicas may still be needed.
 func (c *Cluster) assignedReplicas(state *catalog.State) (assigned map[base.GroupID]uint64, ok bool) {
 	if n, known := state.Node(c.cfg.NodeID); known && n.Member() && n.Directory != c.membership.Directory {
 		return nil, false
@@ -132,7 +132,7 @@ func (c *Cluster) assignedReplicas(state *catalog.State) (assigned map[base.Grou
 	return assigned, true
 }
 
-// hasOnly reports whether the catalog assigns all replicas to this node that are on its disk.
+// hasOnly reports whether all replicas on this node's disk are in assigned.
 func hasOnly(host *replication.Host, assigned map[base.GroupID]uint64) bool {
 	local, err := host.LocalReplicas()
 	return err == nil && !slices.ContainsFunc(local, func(r replication.LocalReplica) bool { return assigned[r.Group] != r.Replica })
@@ -144,16 +144,16 @@ func hasData(host *replication.Host) bool {
 	return err != nil || len(groups) > 0
 }
 
-// hasShards reports whether this node runs a replica of a group of shards.
+// hasShards reports whether this node runs a replica of any group other than the catalog's.
 func (c *Cluster) hasShards(host *replication.Host, state *catalog.State) bool {
 	return slices.ContainsFunc(state.Groups(), func(g catalog.GroupRecord) bool {
 		return g.Group != base.CatalogGroup && host.HasReplica(g.Group)
 	})
 }
 
-// removeLeftovers deletes the data of unassigned groups. A crash or an error while a replica was removed may
-// have left data without a log, which removeUnassigned does not see. It is called while no replica runs that
-// could get a copy of the same shard meanwhile: after a start, and when the node holds nothing.
+// removeLeftovers deletes the data of unassigned groups, and reports whether it succeeded. A crash or an error during the removal
+// of a replica can leave data without a log, which removeUnassigned does not see. It is called only while no running replica
+// could receive a snapshot of the same shards: after a start, and when the node has no replicas.
 func (c *Cluster) removeLeftovers(ctx context.Context, host *replication.Host, state *catalog.State, assigned map[base.GroupID]uint64) bool {
 	groups, err := host.GroupsWithData()
 	recorded, recordsErr := host.GroupsWithRecords()
@@ -173,8 +173,9 @@ func (c *Cluster) removeLeftovers(ctx context.Context, host *replication.Host, s
 	return true
 }
 
-// inherits reports whether a group on the disk of this node has shards that another one, which was founded
-// here, has yet to take. Until then its data are needed. A replica that has joined gets a copy instead.
+// inherits reports whether the local group from holds shards that a regrouping has given to a new group with an initial replica
+// on this node. The data of from must be kept until the new group has taken it over. A replica that was added to the new
+// group later does not need it, because it receives a snapshot.
 func (c *Cluster) inherits(host *replication.Host, state *catalog.State, assigned map[base.GroupID]uint64, from base.GroupID) bool {
 	if from == base.CatalogGroup {
 		return false
@@ -228,7 +229,7 @@ func (c *Cluster) updateRaftAddresses() {
 	}
 }
 
-// replicaSpec returns how to start a replica.
+// replicaSpec returns the parameters for starting a replica. Only a group's initial replicas get the list of founders.
 func replicaSpec(rec *catalog.GroupRecord, r catalog.Replica) replication.ReplicaSpec {
 	spec := replication.ReplicaSpec{Group: rec.Group, Replica: r.ID}
 	if slices.ContainsFunc(rec.Founders, func(f catalog.Replica) bool { return f.ID == r.ID }) {

@@ -10,24 +10,26 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// This file keeps a node from weakening what the cluster enforces. The rules of adoption are in catalog/requirements.go.
+// This file keeps a node from weakening the cluster's requirements, such as auditing and encryption. For how the requirements
+// are derived from the nodes' options, see catalog/requirements.go.
 
 // alertAuditMissing is raised on a node whose calls are missing from the audit logs of the cluster, or are refused for that reason.
 const alertAuditMissing = "audit_missing"
 
 // Protections are the options of a node that the requirements of the cluster concern.
 type Protections struct {
-	// InForce has the options with their defaults.
+	// InForce holds the effective options, including defaults.
 	InForce base.Requirements
 	// Chosen has the limits and the options for request IDs that the user has set. The others are zero.
 	Chosen base.Requirements
-	// LimitsInferred means that a program has derived the limits in Chosen. Limits that the cluster has by default do not cap those.
+	// LimitsInferred means that a program computed the limits in Chosen, rather than a user. The cluster's default limits do not
+	// cap such limits.
 	LimitsInferred bool
 	// AuditLog says that the node has an audit log, strict or not.
 	AuditLog bool
 }
 
-// declared returns what this node records in the catalog.
+// declared returns the protections that this node records in the catalog.
 func (c *Config) declared() catalog.Protections {
 	p := &c.Protections
 	if !c.NoReplicas {
@@ -86,8 +88,8 @@ func (c *Cluster) followRequirements(state *catalog.State) {
 	}
 }
 
-// CheckAudit returns base.ErrAuditUnavailable while the cluster requires an audit log that this node lacks. That can only come about
-// while the node runs, because it would not start so.
+// CheckAudit returns base.ErrAuditUnavailable while the cluster requires an audit log that this node lacks. This can only happen
+// if the requirement is raised while the node runs, because the node would otherwise have refused to start.
 func (c *Cluster) CheckAudit() error {
 	if refusal := c.unaudited.Load(); refusal != nil {
 		return *refusal
@@ -95,7 +97,8 @@ func (c *Cluster) CheckAudit() error {
 	return nil
 }
 
-// adoptRequirements updates the requirements if the nodes that have held them back are gone. Only the reconciler calls it.
+// adoptRequirements recomputes the requirements, which can change once nodes with weaker options have left.
+// Only the reconciler calls it.
 func (c *Cluster) adoptRequirements(ctx context.Context) {
 	if writes, _ := c.catalog.State().AdoptRequirements(); len(writes) == 0 {
 		return
@@ -113,14 +116,14 @@ func (c *Cluster) DeclareAsFounder(ctx context.Context) {
 	}
 }
 
-// checkExpectedRequirements holds back a weaker node until all members have declared their protections. Otherwise it could slip into
-// a cluster that has just been bootstrapped, restored or finalized.
+// checkExpectedRequirements delays the join of a node with weaker protections until all members have declared theirs. Otherwise
+// the node could slip into a cluster that has just been bootstrapped, restored or finalized.
 func (c *Cluster) checkExpectedRequirements(s *catalog.State, q *joinRequest) error {
 	if c.host.Load().Store.ClusterFormat() < base.Format070 {
 		return nil
 	}
 	if s.CheckProtections(q.Node.ID, q.Kind, q.Protections) != nil {
-		return nil // catalog.State.Join refuses it for good
+		return nil // catalog.State.Join refuses the node with a permanent error
 	}
 	if lacking := q.Protections.Lacks(s.ExpectedRequirements(c.cfg.declared()), q.Kind); lacking != "" {
 		return fmt.Errorf("%w: node %q lacks %s, and must wait until all members have told whether they require it", base.ErrUnavailable, q.Node.ID, lacking)
@@ -158,7 +161,7 @@ func (p *Protections) limitsUnder(required base.Requirements) base.Limits {
 	}
 }
 
-// ignoredProtections says which of this node's options the requirements override; "" if none.
+// ignoredProtections returns an alert message about this node's options that the requirements override, or "" if there are none.
 func (c *Cluster) ignoredProtections(state *catalog.State) string {
 	required, p, own := state.Requirements(), &c.cfg.Protections, c.cfg.declared()
 	if lacking := own.Lacks(base.Requirements{Encryption: required.Encryption}, c.cfg.kind()); lacking != "" {

@@ -12,22 +12,23 @@ import (
 	"github.com/distributedcache/cache/internal/mux"
 )
 
-// The methods of requests between nodes. Their numbers are part of the protocol. 15, 19 and 22 to 24 are retired.
+// The RPC methods between nodes. Each comment describes the request, and then the response. The numbers are part of the
+// protocol; 15, 19 and 22 to 24 are retired.
 const (
-	methodShard     uint8 = 1 // from Host to Host
-	methodBootstrap uint8 = 2 // from bootstrap.Bootstrapper to Bootstrapper
-	methodJoin      uint8 = 3 // the join of a release before the previous one, which is refused
+	methodShard     uint8 = 1 // a request from one replication.Host to another
+	methodBootstrap uint8 = 2 // a message from one bootstrap.Bootstrapper to another
+	methodJoin      uint8 = 3 // the join request of releases before the previous one; always refused
 	methodCatalog   uint8 = 4 // an epoch; the answer is a newer catalog.State, or nothing
 	methodIdentify  uint8 = 5 // nothing or a probeRequest; for the answer see encodeIdentity
-	methodWake      uint8 = 6 // no payload; the node reads the catalog, and reconciles if it leads that; the answer is RegroupWaits
-	methodPush      uint8 = 7 // a newer catalog.State; the node uses its roles and tokens when it answers
+	methodWake      uint8 = 6 // no payload; wakes refreshLoop and the reconciler; the response is the reason from RegroupWaits
+	methodPush      uint8 = 7 // a newer catalog.State; the response confirms that the node uses its roles and tokens
 	methodDisk      uint8 = 8 // see nodeUsage
-	methodAuditHead uint8 = 9 // node, number and hash of the newest record in its audit log
+	methodAuditHead uint8 = 9 // the sender's ID, and the sequence number and hash of its newest audit record
 
 	methodReport uint8 = 10 // a question for Config.Report, which answers it
 	methodLead   uint8 = 11 // see handleLead
 	methodEmpty  uint8 = 12 // see handleEmpty
-	methodRelay  uint8 = 13 // a relayedRequest; the answer is that of the node that it is for
+	methodRelay  uint8 = 13 // a peer.Relayed; the response is that of its destination
 	methodFormat uint8 = 14 // see handleFormat
 	methodAhead  uint8 = 16 // see tellAhead
 
@@ -45,13 +46,13 @@ const (
 
 	methodGossip uint8 = 28 // a probeRequest of a node without replicas; the response is gossip.Gossip.Describe
 
-	methodEnter070 uint8 = 29 // methodEnter060 of a node that knows base.Format070
+	methodEnter070 uint8 = 29 // like methodEnter060, from a node that knows base.Format070
 
-	methodListedLocally uint8 = 30 // methodListed that no quorum has confirmed; see noteListing
+	methodListedLocally uint8 = 30 // like methodListed, but not confirmed by a quorum; see noteListing
 
-	streamShard uint8 = 1 // from Host to Host; the answer comes in pieces
-	streamRelay uint8 = 2 // a relayed request of streamShard; the pieces are those of the node that it is for
-	streamEcho  uint8 = 3 // the only piece is the request
+	streamShard uint8 = 1 // a request from one replication.Host to another, with a streamed response
+	streamRelay uint8 = 2 // a relayed streamShard request; the response is that of its destination
+	streamEcho  uint8 = 3 // any payload, which is sent back as the only piece
 )
 
 // handler serves the RPCs of other nodes.
@@ -66,7 +67,7 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 			return nil, c.noteListing(request)
 		}
 	case methodBootstrap:
-		if c.firstStart.waiting.Load() { // or new nodes could bootstrap a cluster with this one as their witness
+		if c.firstStart.waiting.Load() { // otherwise new nodes could bootstrap with this node as a witness
 			return nil, errStarting
 		}
 		return c.bootstrap.Answer(request)
@@ -175,7 +176,7 @@ func (c *Cluster) handleCatalog(request []byte) ([]byte, error) {
 	return state.Encode(), nil
 }
 
-// handleJoin makes a node a member. format is the newest one that it knows.
+// handleJoin adds a node to the cluster, and returns the encoded catalog. method tells the newest format that the node supports.
 func (c *Cluster) handleJoin(ctx context.Context, method uint8, request []byte) ([]byte, error) {
 	format, supported := map[uint8]uint32{methodEnter060: base.Format060, methodEnter070: base.Format070}[method]
 	if !supported {
@@ -185,7 +186,7 @@ func (c *Cluster) handleJoin(ctx context.Context, method uint8, request []byte) 
 	if err != nil {
 		return nil, err
 	}
-	if q.Cluster != c.membership.Cluster { // unavailable, not invalid: the node asks others then
+	if q.Cluster != c.membership.Cluster { // ErrUnavailable makes the node try other addresses, unlike ErrInvalid
 		return nil, fmt.Errorf("%w: this is cluster %s, not %s", base.ErrUnavailable, c.membership.Cluster, q.Cluster)
 	}
 	state, err := c.addMember(ctx, &q, format)
@@ -195,7 +196,7 @@ func (c *Cluster) handleJoin(ctx context.Context, method uint8, request []byte) 
 	return state.Encode(), nil
 }
 
-// addMember makes a node a member, or updates the record of one.
+// addMember adds a node to the catalog, or updates its record. format is the newest format that the node supports.
 func (c *Cluster) addMember(ctx context.Context, q *joinRequest, format uint32) (*catalog.State, error) {
 	n := q.Node
 	return c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) {
@@ -251,7 +252,7 @@ func (c *Cluster) checkMayRegister(s *catalog.State) error {
 	_, stillCached := cached.Node(c.cfg.NodeID)
 	refusedByCache := stillCached || !cached.Founded()
 	switch {
-	case !found && refusedByCache: // see catalog.Cache.Forgets
+	case !found && refusedByCache: // a wrongly missing record; see catalog.Cache.Forgets
 		return fmt.Errorf("%w: the responding node's catalog does not list this member; that node is running on an outdated copy of its directory", base.ErrUnavailable)
 	case c.removingSelf.Load() > 0 && !c.isListed(s):
 		return fmt.Errorf("%w: this node is leaving", base.ErrUnavailable)
@@ -259,8 +260,8 @@ func (c *Cluster) checkMayRegister(s *catalog.State) error {
 	return nil
 }
 
-// isRunning reports whether a node answers at its address and has the directory that the catalog knows. Silence alone
-// does not show that a member is gone: the link may be cut, and a replaced directory can never come back.
+// isRunning reports whether a process with n's directory answers at n's address. It fails if the node is silent while gossip
+// still lists it, because the link may be broken, and replacing a directory cannot be undone.
 func (c *Cluster) isRunning(ctx context.Context, n catalog.NodeRecord) (bool, error) {
 	if n.ID == c.cfg.NodeID && n.Directory == c.membership.Directory {
 		return true, nil
@@ -274,18 +275,18 @@ func (c *Cluster) isRunning(ctx context.Context, n catalog.NodeRecord) (bool, er
 	return err == nil && directory == n.Directory, nil
 }
 
-// identify returns the id of the directory of the process that runs as a node at its address, and the boot number of its start.
+// identify returns the directory ID and boot number of the process that runs as node n at n's address.
 func (c *Cluster) identify(ctx context.Context, n catalog.NodeRecord) (directory string, boot uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	answer, err := c.pool.Probe(ctx, mux.Target(n.ID, n.Addr), methodIdentify, []byte{1}) // the last release answers in full only if there is a byte
+	answer, err := c.pool.Probe(ctx, mux.Target(n.ID, n.Addr), methodIdentify, []byte{1}) // older releases answer in full only to a non-empty request
 	if err != nil {
 		return "", 0, err
 	}
 	return decodeIdentity(answer)
 }
 
-// callTwice is call for an idempotent request whose failure a user would see; see peer.AskTwice.
+// callTwice is like call, but retries once. It is for idempotent requests whose failure a user would see; see peer.AskTwice.
 func (c *Cluster) callTwice(ctx context.Context, node string, method uint8, request []byte) ([]byte, error) {
 	return peer.AskTwice(ctx, true, func() ([]byte, error) { return c.call(ctx, node, method, request) })
 }

@@ -31,8 +31,8 @@ func LoadEviction(files Files) ([]base.EvictionRule, error) {
 	return loadFile(files, EvictionFile, DecodeEviction)
 }
 
-// SavedPolicy returns what a backup keeps of the catalog: the roles, and the contents of an EvictionFile, which are nil if rules
-// were never set. Both are from the catalog with the returned epoch. The error concerns only the roles.
+// SavedPolicy returns what a backup keeps of the catalog: the roles, and the contents of an EvictionFile. eviction is nil if rules
+// were never set. Both come from the catalog with the returned epoch. An error means that the roles cannot be parsed.
 func (c *Cluster) SavedPolicy() (_ *access.Policy, eviction []byte, epoch base.Version, _ error) {
 	state := c.catalog.State()
 	parsed := c.policy.Parse(state)

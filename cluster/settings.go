@@ -25,7 +25,7 @@ func (c *Cluster) deadNodeGrace() time.Duration {
 func (c *Cluster) Settings(ctx context.Context) (base.ClusterSettings, error) {
 	state, err := c.readCatalog(ctx)
 	if err != nil {
-		if state = c.catalog.State(); !state.Founded() { // this node's copy is of use too
+		if state = c.catalog.State(); !state.Founded() { // fall back to the cached catalog
 			return base.ClusterSettings{}, err
 		}
 	}
@@ -36,15 +36,14 @@ func (c *Cluster) settingsOf(state *catalog.State) base.ClusterSettings {
 	s := base.ClusterSettings{
 		ReplicationFactor: state.Settings().Replication, DeadNodeGrace: state.Options().DeadNodeGrace, Shards: state.Settings().Shards,
 	}
-	if s.DeadNodeGrace == 0 { // an older version leads the catalog
+	if s.DeadNodeGrace == 0 { // the catalog's leader runs an older release, which does not record it
 		s.DeadNodeGrace = c.cfg.DeadNodeGrace
 	}
 	return s
 }
 
-// ChangeSettings changes the options that all nodes share, but for those that are 0, and returns the new ones. Copies
-// are made or removed afterwards. The error wraps base.ErrInvalid for another number of shards, and for a value that
-// cannot be.
+// ChangeSettings changes the cluster settings, and returns the new ones. Fields of to that are 0 stay unchanged. Replicas are
+// added or removed afterward. The error wraps base.ErrInvalid for a different shard count, or for a value out of range.
 func (c *Cluster) ChangeSettings(ctx context.Context, to base.ClusterSettings) (base.ClusterSettings, error) {
 	state, err := c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) {
 		if shards := s.Settings().Shards; to.Shards != 0 && to.Shards != shards {
@@ -59,7 +58,7 @@ func (c *Cluster) ChangeSettings(ctx context.Context, to base.ClusterSettings) (
 	return c.settingsOf(state), nil
 }
 
-// checkOptions raises or clears the alerts that this node was opened with other options than the cluster has.
+// checkOptions raises or clears the alerts about this node's options that conflict with the cluster's settings or requirements.
 func (c *Cluster) checkOptions() {
 	a, state := &c.reconciler.alerts, c.catalog.State()
 	if !state.Founded() {

@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// fastSettle is how long settle may take for shards to be stopped: they stand still while it is done once more.
+	// fastSettle is how fast settle must be before groups are sealed, because it runs again while their shards are paused.
 	fastSettle = sealTimeout / 3
 	// settleFastTimeout bounds how long settleFast waits for disks that are busy.
 	settleFastTimeout = 30 * time.Second
 )
 
-// settle makes everything durable that the nodes with shards have applied. With a condition, all replicas of the
-// groups that serve must have met it before.
+// settle makes every node that holds shards flush all applied writes to disk. If condition is not nil, settle fails unless every
+// replica of every serving group met the condition before the flush.
 func (c *Cluster) settle(ctx context.Context, state *catalog.State, condition func(replication.GroupState) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
@@ -54,12 +54,12 @@ func (c *Cluster) settle(ctx context.Context, state *catalog.State, condition fu
 	return nil
 }
 
-// settleFast repeats settle until it is fast, and all replicas have what any had the time before: each time there is less to write. On
-// busy disks the first takes seconds.
+// settleFast repeats settle until one round is fast, and no replica is behind the newest clock that its group had in the previous
+// round. Each round leaves less to flush. On busy disks, the first round can take seconds.
 func (c *Cluster) settleFast(ctx context.Context, state *catalog.State) error {
 	ctx, cancel := context.WithTimeout(ctx, settleFastTimeout)
 	defer cancel()
-	newest := map[base.GroupID]base.Version{} // of the time before
+	newest := map[base.GroupID]base.Version{} // each group's newest clock in the previous round
 	for first := true; ; first = false {
 		began, lags, clocks := time.Now(), false, maps.Clone(newest)
 		err := c.settle(ctx, state, func(s replication.GroupState) bool {

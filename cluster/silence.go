@@ -13,7 +13,7 @@ import (
 // supports, and raises the alert for that.
 
 const (
-	// alertNodeDown ends with the ID of a member that is down.
+	// alertNodeDown, followed by a member's ID, is raised while that member is down.
 	alertNodeDown = "node_silent:"
 	// alertIsolated is raised by a node that reaches too few members to tell which ones are down.
 	alertIsolated = "node_isolated"
@@ -26,25 +26,27 @@ const (
 	memberUp silenceVerdict = iota
 	memberDown
 	memberWithdrawn
-	// memberReturning: it was down, and runs again but does not serve yet.
+	// memberReturning means that the member was down, and is running again but not serving yet.
 	memberReturning
-	// memberHalfConnected: it runs, but only connections in one direction work, although this node is part of a majority.
+	// memberHalfConnected means that the member is running, but its connections work in only one direction, although this node
+	// is connected to a majority.
 	memberHalfConnected
-	// memberUnreached: it runs, and the fault may be that of this node.
+	// memberUnreached means that the member is running, but counts as down, and the fault may lie with this node.
 	memberUnreached
-	// memberUnknown: it is silent, like most others.
+	// memberUnknown means that the member is silent, but so are most others, so this node may be the one that is partitioned.
 	memberUnknown
 )
 
-// reach remembers when this node was cut off. Its connections come back one by one, and the last ones say nothing about their members.
+// reach remembers when this node was partitioned from the majority. Its connections recover one by one afterward, so a member that
+// is still unreachable must not be blamed at once.
 type reach struct {
 	mu           sync.Mutex // a leaf lock; protects the fields below
-	lastMinority time.Time
-	majorityFrom time.Time // zero while this node is not connected to a majority
+	lastMinority time.Time  // when this node last reached only a minority
+	majorityFrom time.Time  // since when this node has been connected to a majority; zero if it is not
 }
 
-// note takes in the present state. It reports whether this node has lately reached only a minority, and whether it has been connected
-// to a majority for long enough to judge the others.
+// note records the current connectivity. It reports whether this node has recently reached only a minority, and whether it has
+// been connected to a majority for long enough to judge the others.
 func (r *reach) note(minority, majority bool) (wasCutOff, inMajority bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -63,7 +65,7 @@ func (r *reach) note(minority, majority bool) (wasCutOff, inMajority bool) {
 // judgeMembers returns a verdict on each other member, and whether this node reaches fewer than half of those that it watches.
 func (c *Cluster) judgeMembers() (verdicts map[string]silenceVerdict, minority bool) {
 	view, watched := c.lastGossip.Load(), c.watchedMembers()
-	reached, connected := 1, 1 // this node
+	reached, connected := 1, 1 // both counts include this node
 	for _, id := range watched {
 		if c.presence.resultOf(id) != probeAnswered {
 			continue
@@ -103,11 +105,11 @@ func (c *Cluster) judgeMembers() (verdicts map[string]silenceVerdict, minority b
 // silenceAlerts is the state of updateNodeAlerts.
 type silenceAlerts struct {
 	alerting.Raised
-	isolated time.Time // since when this node may be cut off; zero if it is not
+	isolated time.Time // when this node began to appear partitioned; zero if it does not
 }
 
-// updateNodeAlerts raises an alert for each member that is down, or one for this node if it cannot tell. An alert about a
-// member ends only when that shows a sign of life, or leaves the cluster.
+// updateNodeAlerts raises an alert for each member that is down, or alertIsolated if this node cannot tell. An alert about a
+// member is cleared only when the member shows a sign of life or leaves the cluster.
 func (c *Cluster) updateNodeAlerts(a *silenceAlerts) {
 	if c.leaving.Load() || c.host.Load().Err() != nil {
 		return

@@ -9,8 +9,8 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// askWhileLeader sends the request to a node. After the timeout it gives up as soon as another node is said to lead the group.
-// A repetition to the same node would only add to the load that makes the node, or the network, slow.
+// askWhileLeader sends the request to node. Once timeout has passed, it cancels the request as soon as another node is reported
+// to lead the group. It does not cancel otherwise, because a retry would only add load to the slow node or network.
 func (a *routedRequest) askWhileLeader(ctx context.Context, node string, timeout time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	watched := make(chan struct{})
@@ -29,7 +29,7 @@ func (a *routedRequest) askWhileLeader(ctx context.Context, node string, timeout
 	return answer, err
 }
 
-// mayLead reports whether no other node is said to lead the group, by this node's replica or by another.
+// mayLead reports whether node may still be the leader: neither the local replica nor another replica names a different one.
 func (a *routedRequest) mayLead(ctx context.Context, node string) bool {
 	isOther := func(leader string) bool { return leader != "" && leader != node }
 	if a.find() != a.group || isOther(a.c.leaderNode(a.group)) {
@@ -42,7 +42,7 @@ func (a *routedRequest) mayLead(ctx context.Context, node string) bool {
 	return !isOther(a.Leader(a.group))
 }
 
-// askForLeader asks one replica on another node than the slow one for its leader.
+// askForLeader asks a random replica, on neither this node nor the slow one, who leads the group, and records the answer.
 func (a *routedRequest) askForLeader(ctx context.Context, slow string) {
 	others := slices.DeleteFunc(a.replicas(a.group), func(node string) bool { return node == slow || node == a.c.cfg.NodeID })
 	if len(others) == 0 {

@@ -16,7 +16,8 @@ func (c *Cluster) slownessLoop(ctx context.Context) {
 	})
 }
 
-// slownessPeers returns the members that are up. Gossip misses those that run but lose large packets, since it needs handshakes.
+// slownessPeers implements slowness.Config.Peers. It adds the members that are running but lose large packets. Gossip misses
+// those, because its TLS handshakes need large packets.
 func (c *Cluster) slownessPeers() (up []string, mayYield bool) {
 	up, mayYield = c.gossipView().Peers(c.catalog.State(), c.cfg.NodeID)
 	up = append(up, c.presence.losingPackets()...)

@@ -15,13 +15,13 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// snapshotAttempts is how often a snapshot is taken because the members have changed meanwhile.
+// snapshotAttempts bounds how often a snapshot is retaken because the set of nodes changed while it was taken.
 const snapshotAttempts = 5
 
-// Snapshot returns a consistent snapshot of all shards, which has every write that was acknowledged before the
-// call. All alive and suspect nodes take part, and others that turn out to answer. If those have changed meanwhile, the snapshot is taken
-// again, as a node that did not take part may have served writes; also if it failed while gossip found out
-// that one of them is down.
+// Snapshot returns a consistent snapshot of all shards, which contains every write that was acknowledged before the call.
+// All live and suspect members take part, as do any others that turn out to answer. If that set changes in the meantime, the
+// snapshot is retaken, because a node that did not take part may have served writes. It is also retaken if it failed
+// while gossip was still finding out whether one of the nodes is down.
 func (c *Cluster) Snapshot(ctx context.Context) (*replication.Snapshot, error) {
 	return c.snapshotWith(ctx, (*replication.Host).Snapshot)
 }
@@ -39,7 +39,7 @@ func (c *Cluster) snapshotWith(ctx context.Context, take snapshotFunc) (*replica
 	if err != nil {
 		return nil, err
 	}
-	var answering []string // of those that gossip has given up
+	var answering []string // members that answer requests although gossip considers them dead
 	for changes, began := 0, time.Now(); changes < snapshotAttempts; {
 		nodes, suspect := c.gossipView().MayServe(before)
 		nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, answering...))))
@@ -51,7 +51,7 @@ func (c *Cluster) snapshotWith(ctx context.Context, take snapshotFunc) (*replica
 		came := func(n string) bool { return !slices.Contains(nodes, n) }
 		same := err == nil && slices.EqualFunc(before.Members(), after.Members(), sameDirectory) && !slices.ContainsFunc(present, came)
 		unnoticed := errors.Is(failed, base.ErrUnavailable) && time.Since(began) < noticeTimeout
-		undecided := suspect || doubtful || unnoticed || len(present) < len(nodes) // whether the node that failed it is down
+		undecided := suspect || doubtful || unnoticed || len(present) < len(nodes) // gossip may yet drop the node that caused the failure
 		if same && (failed == nil || !undecided || time.Since(began) > giveUpTimeout) {
 			return snapshot, failed
 		}
@@ -73,8 +73,8 @@ func (c *Cluster) snapshotWith(ctx context.Context, take snapshotFunc) (*replica
 	return nil, fmt.Errorf("%w: cluster membership changed during every attempt", base.ErrUnavailable)
 }
 
-// takeSnapshot takes a snapshot without the disks of nodes that have withdrawn. If that fails, it tries without those of all nodes that
-// refuse to lead: a slow disk may keep a node from pausing in time.
+// takeSnapshot takes a snapshot without using the disks of withdrawn nodes. If that fails, it retries without the disks of all
+// nodes that refuse to lead, because a slow disk may keep a node from pausing in time.
 func (c *Cluster) takeSnapshot(ctx context.Context, take snapshotFunc, nodes []string) (*replication.Snapshot, error) {
 	among := func(set map[string]bool) []string {
 		return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !set[node] })
@@ -89,8 +89,9 @@ func (c *Cluster) takeSnapshot(ctx context.Context, take snapshotFunc, nodes []s
 	return snapshot, err
 }
 
-// othersThatAnswer returns the members that are not in beside, and answer a request. Gossip may be wrong, and a node that does not pause for
-// a snapshot carries what one group has decided to another one that has not paused yet.
+// othersThatAnswer returns the members that answer a request, other than the given ones. Gossip may wrongly consider them dead.
+// A running node that does not pause for the snapshot could carry a transaction's decision from one group to another that has
+// not paused yet, which would make the snapshot inconsistent.
 func (c *Cluster) othersThatAnswer(ctx context.Context, s *catalog.State, beside []string) []string {
 	if s == nil { // the catalog could not be read
 		return nil

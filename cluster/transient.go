@@ -13,7 +13,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// This file has what concerns nodes that the cluster may forget: see Config.Transient and Config.NoReplicas.
+// This file handles nodes that the cluster may forget, that is, delete from the catalog without banning them as a removal does.
+// See Config.Transient and Config.NoReplicas.
 
 // forgetTimeout bounds the attempt of a node without replicas to leave when it closes. The others forget it later if that fails.
 const forgetTimeout = 2 * time.Second
@@ -35,7 +36,8 @@ func (c *Cluster) Replicaless() []string { return placement.IDs(c.catalog.State(
 // Participants returns the ids of the members and of the nodes without replicas.
 func (c *Cluster) Participants() []string { return placement.IDs(c.catalog.State().Participants()) }
 
-// checkMayJoinWithoutReplicas returns an error unless the cluster has the format that records such nodes. An older release would give them replicas.
+// checkMayJoinWithoutReplicas returns an error unless the cluster's format can record nodes without replicas. An older release
+// would assign replicas to such a node.
 func (c *Cluster) checkMayJoinWithoutReplicas(ctx context.Context, s *catalog.State) error {
 	if s.KindFor(catalog.NoReplicas) == catalog.NoReplicas {
 		return nil
@@ -46,26 +48,26 @@ func (c *Cluster) checkMayJoinWithoutReplicas(ctx context.Context, s *catalog.St
 	return errNoReplicasNotFinalized()
 }
 
-// errNoReplicasNotFinalized is not ErrUnavailable, on which the node would keep asking.
+// errNoReplicasNotFinalized returns a permanent error. With ErrUnavailable, the joining node would retry forever.
 func errNoReplicasNotFinalized() error {
 	return base.OfKind(base.ErrInvalid, base.NotFinalized("Cluster.NoReplicas (--no-replicas)"))
 }
 
-// heardLately reports whether a node without replicas has shown that it runs. It probes the members that it watches.
+// heardLately reports whether a node without replicas has recently sent or answered a probe.
 func (c *Cluster) heardLately(node string) bool {
 	return node == c.cfg.NodeID || time.Since(c.presence.heardFrom(node)) < heardTimeout || c.presence.resultOf(node) == probeAnswered
 }
 
-// replicalessContext bounds a request to a node without replicas, so that one that has gone delays nothing.
+// replicalessContext bounds a request to a node without replicas, so that a node that has exited causes little delay.
 func (c *Cluster) replicalessContext(ctx context.Context, node string) (context.Context, context.CancelFunc) {
-	if c.cfg.NoReplicas || c.heardLately(node) { // such nodes do not probe one another
+	if c.cfg.NoReplicas || c.heardLately(node) { // nodes without replicas do not probe each other
 		return context.WithTimeout(ctx, pushTimeout)
 	}
 	return context.WithTimeout(ctx, briefTimeout)
 }
 
-// forgetSilent makes the cluster forget the transient nodes that have no replicas and have been silent for stableTime. One that was
-// only paused or cut off joins again. Only the reconciler calls it.
+// forgetSilent makes the cluster forget the transient nodes that have no replicas and have been silent for stableTime. A node that
+// was only paused or partitioned joins again by itself. Only the reconciler calls forgetSilent.
 func (c *Cluster) forgetSilent(ctx context.Context) {
 	state, watched := c.catalog.State(), c.reconciler.watchedSince
 	maps.DeleteFunc(watched, func(id string, _ time.Time) bool { return !state.Forgettable(id) })
@@ -93,15 +95,15 @@ func (c *Cluster) forgetSilent(ctx context.Context) {
 	c.cfg.Logger.Info("forgot transient nodes that are down", "nodes", silent)
 }
 
-// forget makes the cluster forget nodes, but not one that has joined again since a State.
+// forget deletes the records of nodes from the catalog. It skips any node whose record has changed after the catalog since.
 func (c *Cluster) forget(ctx context.Context, since *catalog.State, nodes []string) (*catalog.State, error) {
 	return c.edit(ctx, func(s *catalog.State) ([]base.Write, error) {
 		return s.Forget(slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return !s.SameNode(since, id) }))
 	})
 }
 
-// describeParticipants is describeMembers for a raise. It forgets the nodes without replicas that do not answer, so that they veto
-// nothing. Their release is checked if they join again.
+// describeParticipants is like describeMembers for all participants, and is used by a format raise. It makes the cluster forget
+// unresponsive nodes without replicas, so that they cannot block the raise. Their release is checked if they join again.
 func (c *Cluster) describeParticipants(ctx context.Context, state *catalog.State) (nodes []string, described []base.NodeFormat) {
 	described = c.describeMembers(ctx, placement.IDs(state.Participants()))
 	var silent []string
@@ -152,7 +154,8 @@ func (c *Cluster) isListed(s *catalog.State) bool {
 	return n.Participates() && n.Directory == *c.directory.Load()
 }
 
-// mustRegister reports whether the catalog has forgotten this node, or has another kind or other protections for it than it could have.
+// mustRegister reports whether this node must write its catalog record again, because the cluster has forgotten it, or because
+// its recorded kind or protections are out of date.
 func (c *Cluster) mustRegister(s *catalog.State) bool {
 	if c.removingSelf.Load() > 0 || c.checkCurrent(s) != nil {
 		return false
@@ -165,7 +168,7 @@ func (c *Cluster) mustRegister(s *catalog.State) bool {
 // Kubernetes starts the successor of an evicted pod later. The reconciler keeps the replicas here until then.
 func (c *Cluster) beginLeave(ctx context.Context) error {
 	c.leaveInterrupted.Store(false)
-	if n, _ := c.catalog.State().Node(c.cfg.NodeID); !n.Drains() { // else an operator has drained it, which a restart must not undo
+	if n, _ := c.catalog.State().Node(c.cfg.NodeID); !n.Drains() { // if it already drains, an operator asked for that, and a restart must not undo it
 		if err := c.setLeaving(leaveDraining); err != nil {
 			return err
 		}
@@ -184,13 +187,13 @@ func (c *Cluster) beginLeave(ctx context.Context) error {
 		case refusal == nil && !isPassing(err) && !errors.Is(err, base.ErrConflict):
 			return err
 		}
-		if ended := c.poll(ctx); ended != nil { // this is the last active node, or it has to join again first
+		if ended := c.poll(ctx); ended != nil { // wait until another node is active, or this one has rejoined
 			return fmt.Errorf("node %s is still waiting to hand over its replicas (%v): %w", c.cfg.NodeID, err, ended)
 		}
 	}
 }
 
-// setLeaving saves how far Leave has come.
+// setLeaving saves the progress of Leave in the MEMBERSHIP file.
 func (c *Cluster) setLeaving(stage leaveStage) error {
 	c.membershipMu.Lock()
 	defer c.membershipMu.Unlock()
@@ -219,7 +222,7 @@ func (c *Cluster) cancelLeave(ctx context.Context) error {
 }
 
 // removedItself reports whether the Leave of a previous start has removed this node. That is how a transient node leaves until the
-// upgrade is finalized. It joins again with a new directory id, whereas the removal by an operator is final.
+// upgrade is finalized. Such a node joins again with a new directory ID, whereas a removal by an operator is final.
 func (c *Cluster) removedItself(s *catalog.State) bool {
 	n, _ := s.Node(c.cfg.NodeID)
 	return c.cfg.Transient && c.membership.Leaving == leaveRemoving && n.State == catalog.Removed && n.Directory == c.membership.Directory

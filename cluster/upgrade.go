@@ -17,8 +17,8 @@ import (
 // Finalized reports whether the cluster uses base.Format030 or a newer format.
 func (c *Cluster) Finalized() bool { return c.UsesFormat(base.Format030) }
 
-// FinalizationBegun reports whether the directory of any member that responds is marked with base.Format030. A node that joins a
-// new cluster may start before its own is.
+// FinalizationBegun reports whether the raise to base.Format030 or later has begun, according to the catalog or any responding
+// member's directory. A node that joins a new cluster may start before its own directory is marked.
 func (c *Cluster) FinalizationBegun(ctx context.Context) bool {
 	return begunFormat(c.catalog.State(), c.describeMembers(ctx, c.Members())) >= base.Format030
 }
@@ -41,7 +41,7 @@ func (c *Cluster) finalizeLoop(ctx context.Context) {
 			case <-changed:
 			case <-ctx.Done():
 			}
-		} else if c.poll(ctx) == nil { // the coordinator normally needs less than that
+		} else if c.poll(ctx) == nil { // give the coordinator a tick, which is normally enough
 			c.FinishRaise(ctx)
 		}
 	}
@@ -50,7 +50,7 @@ func (c *Cluster) finalizeLoop(ctx context.Context) {
 // UpgradeStatus asks all members for their formats. Without a quorum it uses this node's copy of the catalog.
 func (c *Cluster) UpgradeStatus(ctx context.Context) base.UpgradeStatus {
 	nodes := c.describeMembers(ctx, c.Participants())
-	state, err := c.readCatalog(ctx) // last, as it has the decision before any directory is marked
+	state, err := c.readCatalog(ctx) // read last, since the catalog records the decision before any directory is marked
 	if err != nil {
 		state = c.catalog.State()
 	}
@@ -61,7 +61,7 @@ func (c *Cluster) UpgradeStatus(ctx context.Context) base.UpgradeStatus {
 	return status
 }
 
-// upgradeStatus returns the status of nodes that use a format, and have begun the raise to the same or a newer one.
+// upgradeStatus returns the status of a cluster that uses format, and has begun a raise to begun, which may be the same format.
 func upgradeStatus(format int, begun uint32, nodes []base.NodeFormat) base.UpgradeStatus {
 	status := base.UpgradeStatus{Format: format, Finalized: format >= base.Format030, Pending: format < base.NewestFormat, Nodes: nodes}
 	if begun >= base.NewestFormat {
@@ -148,6 +148,7 @@ func describeAll(nodes []string, call formatCall) []base.NodeFormat {
 	return described
 }
 
+// describeNode asks a node which formats it supports and uses.
 func describeNode(node string, call formatCall) (n base.NodeFormat, err error) {
 	response, err := call(node, describeFormats)
 	if err == nil {
@@ -166,7 +167,7 @@ func (c *Cluster) formatCallByAddress(ctx context.Context) formatCall {
 	}
 }
 
-// Founder reports whether this start of the node has founded the cluster.
+// Founder reports whether this start of the node bootstrapped the cluster.
 func (c *Cluster) Founder() bool { return c.founder }
 
 // chooseFirstFormat returns the format of the cluster that this node is bootstrapping. It is the newest that all founders
@@ -187,8 +188,8 @@ func (c *Cluster) chooseFirstFormat(ctx context.Context) (uint32, error) {
 	return uint32(firstFormat(append(others, c.describeSelf()), c.cfg.HeldFormat)), checkReleases(others...)
 }
 
-// firstFormat returns the newest format that all founders accept. One that holds the format accepts that of the release before
-// its own. limit, if not 0, is Config.HeldFormat.
+// firstFormat returns the newest format that all founders accept. A founder with HoldFormat accepts only the format of the release
+// before its own. limit, if not 0, is Config.HeldFormat.
 func firstFormat(founders []base.NodeFormat, limit int) int {
 	first := cmp.Or(limit, base.NewestFormat)
 	for _, n := range founders {
@@ -203,7 +204,7 @@ func firstFormat(founders []base.NodeFormat, limit int) int {
 }
 
 // MarkFounder marks the directory with the first format of the cluster, if this node is a Founder. FinishRaise then raises the
-// cluster to it. Call it before anything waits: after a restart only the directory says that the cluster is new.
+// cluster to it. Call it before any blocking step, because after a restart only this mark tells which format the cluster should get.
 func (c *Cluster) MarkFounder(host *replication.Host) error {
 	if !c.founder {
 		return nil

@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	// watched is the number of members that one node watches: those that follow it in the order of their names. So each member
-	// of a large cluster is watched by several, and all of a small one by all.
+	// watched is the number of members that each node probes, namely those that follow it in ID order. In a large cluster, several
+	// nodes thus watch each member. In a small one, every node watches all others.
 	watched = 16
 	// watchInterval is the time between probes of a watched node, unless presenceInterval applies.
 	watchInterval = 2 * tick
-	// watchTimeout bounds the answer of a watched node.
+	// watchTimeout bounds a probe of a watched node.
 	watchTimeout = 2 * tick
 )
 
-// watchLoop finds nodes that have crashed, and raises their alerts. Gossip alone takes up to ten seconds to be sure, and
-// reconciliation waits for a majority. It also has an idle node find out whether it could serve.
+// watchLoop detects crashed nodes and raises their alerts. Gossip alone takes up to ten seconds to be sure, and the reconciler
+// needs a quorum. The loop also probes the shards, so that an idle node knows whether it could serve reads.
 func (c *Cluster) watchLoop(ctx context.Context) {
 	var raised silenceAlerts
 	for ctx.Err() == nil {
@@ -33,6 +33,7 @@ func (c *Cluster) watchLoop(ctx context.Context) {
 	}
 }
 
+// watchedMembers returns the members that this node is responsible for probing.
 func (c *Cluster) watchedMembers() []string {
 	return placement.Successors(c.Members(), c.cfg.NodeID, watched)
 }

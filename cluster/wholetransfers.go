@@ -12,7 +12,7 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// fallbackTime is how long large groups are split before their transfer, after the last report of a failing whole transfer.
+// fallbackTime is how long after the last failing transfer of a whole group large groups are split before they are transferred.
 const fallbackTime = time.Hour
 
 // transferReport is a node's response to methodTransfers.
@@ -22,12 +22,12 @@ const fallbackTime = time.Hour
 //	failing  a count, then for each a group as a uvarint and a replica in 8 bytes
 type transferReport struct {
 	Free    int64                      // disk space above the reserve; may be negative
-	Failing []replication.LocalReplica // receivers of this node's snapshots, see replication.Host.FailingTransfers
+	Failing []replication.LocalReplica // replicas to which this node's snapshots are failing; see Host.FailingTransfers
 }
 
 const (
 	transferReportVersion = 1
-	// maxFailingTransfers is far above the snapshots that a node sends at a time.
+	// maxFailingTransfers bounds transferReport.Failing. It is far above the number of snapshots that a node sends at once.
 	maxFailingTransfers = 1024
 )
 
@@ -90,8 +90,8 @@ func (c *Cluster) plan(ctx context.Context, o *placement.Observation) placement.
 	return placement.Next(o, &r.failures, c.deadNodeGrace())
 }
 
-// noteFailingTransfers starts or extends the fallback to pieces. Learners are given up only when it starts, so that a group
-// that cannot be split still gets its replica.
+// noteFailingTransfers starts or extends the period in which large groups are split before their transfer. It abandons the
+// unfinished learners only at the start of that period, so that a group that cannot be split still gets its replica.
 func (c *Cluster) noteFailingTransfers(o *placement.Observation, p *placement.Plan, failing []replication.LocalReplica) {
 	r := c.reconciler
 	learners := o.LargeLearners(p)

@@ -7,17 +7,18 @@ import (
 )
 
 const (
-	// epsilon is how far the load of a node may be off its fair share before any move for the sake of balance.
+	// epsilon is the fraction by which a node's load may differ from its fair share before replicas are moved for balance.
 	epsilon = 0.1
-	// uneven is how far the sizes of groups may be off their mean to count as equal: a division into equal groups
-	// leaves some with a shard more, which is not worth a copy of their data.
+	// uneven is the factor by which a group's size may differ from the mean and still count as equal. An even split leaves some
+	// groups with one extra shard, which does not justify a snapshot transfer.
 	uneven = 1.25
 )
 
-// shares works out the fair share of each node: the same for all, as far as the spread over zones allows.
+// shares computes each node's fair share of the load, and the bounds lo and hi around it. The shares are equal, as far as the
+// spread over zones allows.
 //
-// The spread leaves a zone between least and most of the load. A level of load per node is looked for that,
-// with these bounds, adds up to the whole load.
+// Spreading gives each zone a minimum and a maximum load. A bisection finds the load per node at which the zones' loads,
+// clamped to these bounds, add up to the total.
 func (p *placement) shares() {
 	nodes, least, most := p.zoneBounds()
 	inZone := func(zone int, level float64) float64 {
@@ -29,7 +30,7 @@ func (p *placement) shares() {
 		all += float64(s.load)
 	}
 	bottom, top := 0.0, all
-	for range 80 { // more than the bits of a float64
+	for range 80 { // enough halvings to exhaust the precision of a float64
 		middle, sum := (bottom+top)/2, 0.0
 		for z := range p.zones {
 			sum += inZone(z, middle)
@@ -52,14 +53,14 @@ func (p *placement) shares() {
 	}
 }
 
-// aroundMean returns between which numbers each of several nodes has enough of something, of which they have so many
-// on average.
+// aroundMean returns the whole-number range that counts as balanced for a node, given the mean per node. The range extends by
+// epsilon in both directions, and at least to the neighboring integers.
 func aroundMean(mean float64) (least, most float64) {
 	return min(math.Floor(mean), math.Ceil(mean/(1+epsilon))), max(math.Ceil(mean), math.Floor(mean*(1+epsilon)))
 }
 
-// replicaLoads returns the mean load of the replicas of data, and those of a small and of a large one, which differ
-// from it by uneven at most.
+// replicaLoads returns the smallest, mean and largest load of a data replica. The smallest and largest are clamped to within the
+// factor uneven of the mean.
 func (p *placement) replicaLoads(total float64) (small, mean, large float64) {
 	replicas := 0
 	small = math.Inf(1)
@@ -76,8 +77,8 @@ func (p *placement) replicaLoads(total float64) (small, mean, large float64) {
 	return max(small, mean/uneven), mean, min(large, mean*uneven)
 }
 
-// zoneBounds returns how many nodes each zone has, and between which and which load if
-// every group is spread as evenly as that allows.
+// zoneBounds returns, for each zone, its number of nodes, and the minimum and maximum load that it can have if every group is
+// spread over the zones as evenly as possible.
 func (p *placement) zoneBounds() (nodes []int, least, most []float64) {
 	nodes = make([]int, p.zones)
 	for _, z := range p.zone {
@@ -105,16 +106,15 @@ func (p *placement) zoneBounds() (nodes []int, least, most []float64) {
 	return nodes, least, most
 }
 
-// balance moves replicas until each node is within its bounds, or no single
-// move that keeps the spread makes the imbalance smaller. Every move does, so
-// it ends.
+// balance moves replicas until each node is within its bounds, or until no single move reduces the imbalance without worsening
+// the spread over zones. It terminates because every move reduces the imbalance.
 func (p *placement) balance() {
 	for p.balanceOne() {
 	}
 }
 
-// balanceOne makes one move away from a node over its bound, or else to one
-// under it.
+// balanceOne moves one replica away from a node above its upper bound, or else to a node below its lower bound.
+// It reports whether it found a move.
 func (p *placement) balanceOne() bool {
 	givers, takers := p.byLoad()
 	for _, from := range givers {
@@ -140,7 +140,7 @@ func (p *placement) balanceOne() bool {
 	return false
 }
 
-// byLoad returns the nodes with the most loaded first, and with the least.
+// byLoad returns all nodes in two orders: givers starts with the most loaded, and takers with the least loaded.
 func (p *placement) byLoad() (givers, takers []int) {
 	for i := range p.nodes {
 		givers = append(givers, i)
@@ -151,8 +151,8 @@ func (p *placement) byLoad() (givers, takers []int) {
 	return givers, takers
 }
 
-// move moves the most suitable group between two nodes, if that makes the
-// imbalance smaller and no spread worse.
+// move moves the most suitable replica from one node to another, and reports whether it found one. The move must reduce the
+// imbalance, and must not worsen the group's spread over zones.
 func (p *placement) move(from, to int) bool {
 	if from == to || p.nodes[to].State != NodeActive || p.more(to, 1) >= p.less(from, 1) {
 		return false
@@ -175,13 +175,13 @@ func (p *placement) move(from, to int) bool {
 	return true
 }
 
-// gain is by how much a move makes the imbalance smaller.
+// gain returns by how much a move reduces the imbalance.
 func (p *placement) gain(s *shardPlacement, from, to int) float64 {
 	return float64(s.load) * (p.less(from, s.load) - p.more(to, s.load))
 }
 
-// better reports whether a is to be moved rather than b: the group that costs
-// less, then the one that helps more, then the one that the hash would rather see there.
+// better reports whether group a should be moved rather than b. It prefers the lower cost, then the greater gain, and then the
+// group whose rendezvous score improves more.
 func (p *placement) better(a, b *shardPlacement, from, to int) bool {
 	if ca, cb := cost(a, from, to), cost(b, from, to); ca != cb {
 		return ca < cb
@@ -192,8 +192,8 @@ func (p *placement) better(a, b *shardPlacement, from, to int) bool {
 	return a.score[to]-a.score[from] > b.score[to]-b.score[from]
 }
 
-// cost is 0 if a move brings a replica back to where it is, 1 if it only
-// changes a plan, 2 if data moves.
+// cost ranks a move by the data transfer that it adds. It is 0 if the destination already has a replica, 1 if the move only
+// redirects a transfer that is planned anyway, and 2 if it needs a new transfer.
 func cost(s *shardPlacement, from, to int) int {
 	switch {
 	case s.had[to]:

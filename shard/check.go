@@ -8,11 +8,9 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// CheckRemove returns nil if every group has a majority without a node, so
-// that it may be removed (become NodeGone) without being drained first.
-// Otherwise the error says why not: base.ErrInvalid if it never may,
-// base.ErrUnavailable if it may after it was drained, or after what is broken
-// has healed.
+// CheckRemove returns nil if every group has a quorum without node, so that the node may be removed without a drain.
+// The error wraps base.ErrInvalid if the node is unknown or is the last active one. It wraps base.ErrUnavailable if the removal
+// would become possible after a drain, or after failed nodes have recovered.
 func CheckRemove(nodes []Node, groups []GroupPlacement, node string) error {
 	states := statesOf(nodes)
 	if _, ok := states[node]; !ok {
@@ -35,8 +33,8 @@ func CheckRemove(nodes []Node, groups []GroupPlacement, node string) error {
 	return nil
 }
 
-// CopiesWithout returns how many copies each shard would have at least if a node had to
-// give away all that it has, and only those worked that do now. The catalog does not count.
+// CopiesWithout returns the smallest number of replicas that any shard would have after node was drained, assuming that suspect
+// nodes do not return. The catalog does not count.
 func CopiesWithout(nodes []Node, groups []GroupPlacement, node string) int {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
@@ -62,6 +60,7 @@ func CopiesWithout(nodes []Node, groups []GroupPlacement, node string) int {
 	return least
 }
 
+// checkGroup is CheckRemove for one group.
 func checkGroup(states states, g *GroupPlacement, node string) error {
 	voters, healthy, on, healthyOn := 0, 0, 0, 0
 	concerned := false
@@ -86,7 +85,7 @@ func checkGroup(states states, g *GroupPlacement, node string) error {
 	case !concerned:
 		return nil
 	case g.Leader == "":
-		// Nobody knows who votes, so nothing can be said about the others.
+		// Without a leader, it is unknown which replicas vote.
 		return fmt.Errorf("%w: %s without a leader; node %q cannot be removed until one is elected", base.ErrUnavailable, g.name(), node)
 	case on == 0:
 		return nil

@@ -11,8 +11,7 @@ import (
 // NodeState says what a node may be used for.
 type NodeState uint8
 
-// The states of a node. A node that is not in the list that a function is
-// given counts as NodeGone.
+// The states of a node. A node that is missing from a function's nodes argument counts as NodeGone.
 const (
 	// NodeActive may get replicas and lead.
 	NodeActive NodeState = iota
@@ -20,10 +19,10 @@ const (
 	NodeSuspect
 	// NodeDraining is up, but its replicas have to be replaced elsewhere.
 	NodeDraining
-	// NodeGone is down for good or removed: its replicas are to be replaced.
+	// NodeGone is permanently down or removed, so its replicas must be replaced.
 	NodeGone
-	// NodeFull is up, but its disk takes no writes: it gets no replicas, and may give some
-	// away. A learner on it that cannot catch up blocks no step.
+	// NodeFull is up, but its disk is too full for writes. It gets no new replicas, and may lose some. A learner on it that cannot
+	// catch up does not block other steps.
 	NodeFull
 )
 
@@ -46,66 +45,59 @@ func (s NodeState) String() string {
 // Node is a node as the planner sees it.
 type Node struct {
 	ID    string
-	Zone  string // nodes that fail together; "" is a zone like any other
+	Zone  string // the failure domain; "" is a zone like any other
 	State NodeState
-	// Calls is the logarithm, to the base of two, of how many calls a second the callers of the
-	// node make; 0 if there are few.
+	// Calls is the base-2 logarithm of the node's API calls per second, or 0 if there are few.
 	Calls uint16
 	// ZoneRank is not negative, and the same for all nodes of a zone. Zones with a lower rank lead, and get the
 	// replicas that cannot be spread evenly.
 	ZoneRank int
 }
 
-// Replica is one replica of a group, as the catalog and raft tell of it.
+// Replica is one replica of a group, combining what the catalog and Raft know about it.
 type Replica struct {
 	ID   uint64
 	Node string
-	// Member: raft has it, as a voter or as a learner. A replica of the catalog
-	// that raft does not have (yet, or any more) is no member.
+	// Member means that the replica is in the Raft group, as a voter or a learner. It is false for a replica that only the
+	// catalog lists, because it has yet to be added or was already removed.
 	Member bool
-	// Voter: raft counts its vote. A member that is no voter is a learner.
+	// Voter means that Raft counts the replica's vote. A member that is not a voter is a learner.
 	Voter bool
-	// Behind: a voter that does not answer, or lacks much of what the leader has. It may
-	// never catch up, so nothing may rest on it.
+	// Behind marks a voter that does not answer or lags far behind the leader. It may never catch up, so no step may rely on it.
 	Behind bool
-	// CaughtUp: a learner that has nearly everything that the leader has.
+	// CaughtUp marks a learner that has nearly all of the leader's log.
 	CaughtUp bool
-	// Lost: its disk was wiped. It counts as one on a gone node.
+	// Lost means that the replica's data is gone, for example after a disk wipe. It is treated like a replica on a gone node.
 	Lost bool
-	// Removed: raft has had it and removed it, or refused to add it. Such an id
-	// never comes back, so the replica can only be forgotten.
+	// Removed means that Raft has removed the replica, or refused to add it. Raft never accepts that ID again, so the replica can
+	// only be deleted from the catalog.
 	Removed bool
-	// Orphan: raft has it, the catalog does not. Its node does not run it.
+	// Orphan means that the replica is in the Raft group but not in the catalog, so its node does not run it.
 	Orphan bool
 }
 
-// GroupPlacement is a raft group with its replicas, as observed. That of the catalog is one
-// too.
+// GroupPlacement is the observed state of a Raft group and its replicas. The group may be the catalog's.
 type GroupPlacement struct {
 	ID base.GroupID
-	// Factor is the number of replicas that the group should have if there are
-	// nodes enough.
+	// Factor is the number of replicas that the group should have if there are enough nodes.
 	Factor int
-	// Shards is the number of shards that the group has, which nodes should have equally many of; 0 counts as 1.
-	// The catalog has none.
+	// Shards is the group's number of shards, which is its weight for balancing. 0 counts as 1. The catalog has no weight.
 	Shards int
-	// Large says that the group has to be divided before its data are copied. All its replicas take part in that, so a dead
-	// voter is dropped before it is replaced.
+	// Large means that the group must be split before its data is transferred. A split needs all replicas, so a dead voter is
+	// removed before it is replaced.
 	Large bool
-	// Keep is how many healthy voters a group has to have left if one is dropped while a
-	// voter is on a draining node. 0 lets it go with as few as the target has.
+	// Keep is how many healthy voters must remain after a removal, while one of the group's voters is on a draining node.
+	// 0 allows the group to shrink to the size of its target.
 	Keep int
-	// Leader is the node that leads; "" if none is known. What raft says of
-	// the replicas is only known with a leader.
+	// Leader is the node that leads, or "" if none is known. The replicas' Raft state is known only if there is a leader.
 	Leader string
-	// ConfigChange is raft's number of the membership that was observed. Steps
-	// carry it, so that one that was planned from an older membership can be
-	// refused.
+	// ConfigChange is Raft's version number of the observed membership. Steps carry it, so that a step planned from an older
+	// membership can be rejected.
 	ConfigChange uint64
 	Replicas     []Replica
 }
 
-// Voters returns of how many replicas raft counts the votes.
+// Voters returns the number of voting replicas.
 func (g *GroupPlacement) Voters() (count int) {
 	for i := range g.Replicas {
 		if votes(&g.Replicas[i]) {
@@ -115,7 +107,7 @@ func (g *GroupPlacement) Voters() (count int) {
 	return count
 }
 
-// weight is the part of the data that the group has, in shards.
+// weight returns the load that each of the group's replicas puts on its node, in shards.
 func (g *GroupPlacement) weight() int {
 	if g.ID == base.CatalogGroup {
 		return 0
@@ -123,7 +115,7 @@ func (g *GroupPlacement) weight() int {
 	return max(g.Shards, 1)
 }
 
-// name returns what people know of a group: its shards.
+// name describes the group for error messages, in terms of its shards.
 func (g *GroupPlacement) name() string {
 	shard, single := g.ID.Single()
 	switch {
@@ -135,7 +127,7 @@ func (g *GroupPlacement) name() string {
 	return fmt.Sprintf("%d shards (group %d)", g.weight(), g.ID)
 }
 
-// After returns the group with the voters that it has once a step has succeeded.
+// After returns a copy of the group with the voters that it will have once step s has succeeded.
 func (g GroupPlacement) After(s Step) GroupPlacement {
 	g.Replicas = slices.Clone(g.Replicas)
 	at := slices.IndexFunc(g.Replicas, func(r Replica) bool { return r.ID == s.Replica })
@@ -184,9 +176,8 @@ func (s states) keeps(r *Replica) bool {
 	return !s.dead(r) && !r.Removed && (state == NodeActive || state == NodeSuspect || state == NodeFull)
 }
 
-// replicaOn returns the replica of the group that counts on a node: there should
-// be one at most, and if there are more, those with a vote, then those in raft,
-// then the oldest go first. It returns nil if no replica there may stay.
+// replicaOn returns the group's replica on node that may stay there, or nil. There should be at most one. If there are several,
+// it prefers a voter, then a learner, and then the lowest ID.
 func (s states) replicaOn(g *GroupPlacement, node string) *Replica {
 	var best *Replica
 	for i := range g.Replicas {
@@ -201,6 +192,7 @@ func (s states) replicaOn(g *GroupPlacement, node string) *Replica {
 	return best
 }
 
+// rank orders replicas for replicaOn: voters first, then learners, then replicas that only the catalog lists.
 func rank(r *Replica) int {
 	switch {
 	case r.Member && r.Voter:
@@ -220,22 +212,21 @@ func (s states) unavailable(node string) bool {
 // votes reports whether raft counts the vote of a replica.
 func votes(r *Replica) bool { return r.Member && r.Voter }
 
-// majority is the number of n voters that decide.
+// majority returns the quorum size of n voters.
 func majority(n int) int { return n/2 + 1 }
 
-// minCopies is the number of voters that a group keeps even if that is not odd, while there are
-// so many nodes: with fewer, a second failure would lose what was acknowledged.
+// minCopies is the number of voters that a group keeps if it has enough nodes, although the number is even. With a single
+// voter, one more failure would lose acknowledged writes.
 const minCopies = 2
 
-// Voters returns how many voters a group should have with so many nodes: the largest odd number, or
-// minCopies.
+// Voters returns how many voters a group should have: the largest odd number that exceeds neither factor nor nodes. If the smaller
+// of the two is minCopies, it returns minCopies.
 func Voters(factor, nodes int) int {
 	n := min(factor, nodes)
 	return max(n-1+n%2, min(minCopies, n))
 }
 
-// sortedNodes returns the nodes in the order of their ids, each id once, gone
-// and draining ones left out: those that replicas may be on.
+// sortedNodes returns the nodes that may hold replicas, sorted by ID and without duplicates. It omits gone and draining nodes.
 func sortedNodes(nodes []Node) []Node {
 	var usable []Node
 	for _, n := range nodes {

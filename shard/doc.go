@@ -1,7 +1,6 @@
 // Package shard maps keys to shards, computes the target placement of replicas and
 // leaders, and plans the steps to reach it. Its functions are pure and
-// deterministic: they use no clock, I/O or state. Applications should use package
-// cache instead.
+// deterministic: they use no clock, I/O or state.
 //
 // This package is not a stable API. Applications use package cache.
 //

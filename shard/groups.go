@@ -1,11 +1,12 @@
 package shard
 
-// Groups returns how many raft groups so many shards should be divided into, if they are in now of them; 0 if that is
-// not known now. It is less than now only if one is enough.
+// Groups returns how many Raft groups the shards should be divided into. copies is the number of replicas per group, and now is
+// the current number of groups. It returns 0 if a node is suspect or none is active. The result is less than now only if a
+// single group is enough.
 //
-// The fewer there are, the more writes share an entry. While each node has a copy of everything, one group is
-// fastest. That is divided into the least number that gives each node a fair share of the copies, and several groups
-// into halves: so they stay equally large, and few additions of nodes divide them.
+// Fewer groups batch more writes into each log entry, so one group is fastest while every node holds all data. With more nodes,
+// a single group is split into the fewest groups that give each node a fair share of the replicas. From then on the count
+// doubles, which keeps the groups equal in size, and makes further splits rare.
 func Groups(nodes []Node, copies, shards, now int) int {
 	active := 0
 	for _, n := range nodes {
@@ -34,8 +35,7 @@ func Groups(nodes []Node, copies, shards, now int) int {
 	return min(shards, groups)
 }
 
-// fair reports whether so many replicas can be spread such that each node has one, and none a quarter more than its
-// share.
+// fair reports whether the replicas can be spread so that each node has at least one, and none has over 25% more than the mean.
 func fair(replicas, nodes int) bool {
 	most := (replicas + nodes - 1) / nodes
 	return replicas >= nodes && 4*most*nodes <= 5*replicas

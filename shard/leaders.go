@@ -7,14 +7,14 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Leaders returns the node that should lead each group, in the order of
-// groups, or "" if no replica of the group may lead. Only voters on active
-// nodes may; those that stay (target has their node) before those that go, and of these the ones with the lowest ZoneRank.
-// Every active node leads the same number of groups of shards, as far as these can be divided, if
-// there is any choice of leaders like that; otherwise as close to it as can be. The catalog is led beside them.
-// A group whose leader may stay keeps it unless that is needed. If one group has all shards, it is led
-// by the node with most callers, and stays where it is until another has more than twice as many. That
-// node takes the catalog by itself (package cluster), so the catalog stays where it is.
+// Leaders returns the node that should lead each group, in the order of groups, or "" if no replica of a group may lead.
+//
+// Only voters on active nodes may lead. Voters that stay in the target are preferred, and among them those with the lowest ZoneRank.
+// The data groups are spread over the active nodes as evenly as these constraints allow, and the catalog does not count toward
+// that balance. A leader that may stay is replaced only if the balance requires it.
+//
+// If one group has all shards, the node with the most calls leads it, and keeps it until another node has more than twice as many.
+// Leaders does not move the catalog along with it, because that node requests the catalog's leadership itself (package cluster).
 func Leaders(nodes []Node, groups []GroupPlacement, target [][]string) []string {
 	l := newLeadership(nodes, groups, target)
 	l.level()
@@ -28,14 +28,14 @@ func Leaders(nodes []Node, groups []GroupPlacement, target [][]string) []string 
 	return leaders
 }
 
-// leadership is a choice of leaders that is being worked out.
+// leadership is the working state of Leaders. Nodes are indexes into nodes, and groups are indexes into Leaders' argument.
 type leadership struct {
-	nodes []string // active ones, sorted
-	order []int    // the groups of shards in the order of their numbers
-	can   [][]int  // by group: who may lead it
-	leads []int    // by group: who does, or -1
-	led   [][]int  // by node: the groups
-	total int      // of groups that can be led
+	nodes []string // the IDs of the active nodes, sorted
+	order []int    // the data groups, ordered by ID
+	can   [][]int  // by group: the nodes that may lead it
+	leads []int    // by group: the chosen leader, or -1
+	led   [][]int  // by node: the data groups that it leads
+	total int      // the number of data groups that have a leader
 }
 
 func newLeadership(nodes []Node, groups []GroupPlacement, target [][]string) *leadership {
@@ -72,19 +72,19 @@ func newLeadership(nodes []Node, groups []GroupPlacement, target [][]string) *le
 	return l
 }
 
-// mayStay returns the present leader of a group, and whether it may go on.
+// mayStay returns the current leader of a group, and whether it may keep leading.
 func (l *leadership) mayStay(g *GroupPlacement, group int) (node int, ok bool) {
 	node, ok = slices.BinarySearch(l.nodes, g.Leader)
 	return node, ok && slices.Contains(l.can[group], node)
 }
 
-// leastLoaded returns the candidate of a group that leads fewest.
+// leastLoaded returns the group's candidate that leads the fewest groups.
 func (l *leadership) leastLoaded(group int) int {
 	return slices.MinFunc(l.can[group], func(a, b int) int { return len(l.led[a]) - len(l.led[b]) })
 }
 
-// leadCatalog chooses the leader of the catalog once all others are chosen. It is little work, so it counts for none of
-// them, and stays where it may.
+// leadCatalog chooses the catalog's leader, after all other leaders. Leading the catalog is little work, so it does not count
+// toward the balance, and the current leader stays if it may.
 func (l *leadership) leadCatalog(groups []GroupPlacement) {
 	for i := range groups {
 		if groups[i].ID != base.CatalogGroup || len(l.can[i]) == 0 {
@@ -98,6 +98,7 @@ func (l *leadership) leadCatalog(groups []GroupPlacement) {
 	}
 }
 
+// candidates returns the active nodes with an up-to-date voter of g. If any of them are in target, it returns only those.
 func (l *leadership) candidates(states states, g *GroupPlacement, target []string) []int {
 	var stay, all []int
 	for n, id := range l.nodes {
@@ -129,10 +130,11 @@ func onlyGroup(groups []GroupPlacement) int {
 	return only
 }
 
-// fewCalls is the level of the highest rate that Node.Calls reports as 0: eight calls a second.
+// fewCalls is the base-2 logarithm of eight calls per second, the highest rate that Node.Calls reports as 0.
 const fewCalls = 3
 
-// nearCallers returns the candidate by which the only group should be led.
+// nearCallers returns the candidate that should lead the only group: the one with the most calls, unless the current leader is
+// within one level of it.
 func (l *leadership) nearCallers(nodes []Node, candidates []int, leader string) int {
 	calls := make(map[string]uint16, len(nodes))
 	for _, n := range nodes {
@@ -146,6 +148,7 @@ func (l *leadership) nearCallers(nodes []Node, candidates []int, leader string) 
 	return best
 }
 
+// lead makes node the chosen leader of group.
 func (l *leadership) lead(group, node int) {
 	if old := l.leads[group]; old >= 0 {
 		at := slices.Index(l.led[old], group)
@@ -157,11 +160,11 @@ func (l *leadership) lead(group, node int) {
 	l.led[node] = append(l.led[node], group)
 }
 
-// level hands leadership on, along chains of groups, from nodes that lead too
-// many and to nodes that lead too few. It ends where no chain leads from a node
-// to one with at least two less. If a node is over the bound then, all that
-// can be reached from it are at the bound or one under it, and all groups that
-// these lead have no other candidates: no choice would do.
+// level balances leadership. It shifts groups along chains of transfers, away from nodes that lead too many and toward nodes that
+// lead too few. It stops when no chain leads from such a node to one that leads at least two fewer groups, or the reverse.
+//
+// If a node is still above the bound then, no balanced assignment exists. Every node that a chain can reach from it leads at most
+// one group fewer, and the groups that those nodes lead have no candidates elsewhere.
 func (l *leadership) level() {
 	if len(l.nodes) == 0 {
 		return
@@ -171,6 +174,8 @@ func (l *leadership) level() {
 	}
 }
 
+// levelOne applies one chain of transfers, from a node that leads more than most groups, or to one that leads fewer than least.
+// It reports whether it found a chain.
 func (l *leadership) levelOne(most, least int) bool {
 	all := make([]int, len(l.nodes))
 	for i := range all {
@@ -196,8 +201,8 @@ func (l *leadership) levelOne(most, least int) bool {
 	return false
 }
 
-// chain looks for the shortest chain of hand-overs from a node to one that is
-// wanted (of several, the one that leads least), and makes them.
+// chain finds the shortest chain of leadership transfers from the node from to a node for which wanted is true, and applies it.
+// Among equally near nodes, it picks the one that leads the fewest groups. It reports whether a chain exists.
 func (l *leadership) chain(from int, wanted func(node int) bool) bool {
 	via := make([]int, len(l.nodes)) // by node: the group that it would take over
 	for i := range via {

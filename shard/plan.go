@@ -7,17 +7,15 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Plan returns the next steps toward the target, at most one for each group,
-// the most urgent first. leaders and target are those of Leaders and Target for
-// the same nodes and groups. It keeps no state: execute these steps, or some of them, observe
-// again, and plan again.
+// Plan returns the next steps toward the target, at most one for each group, the most urgent first. target and leaders must be the
+// results of Target and Leaders for the same nodes and groups. Plan keeps no state. The caller executes some or all of the steps,
+// observes the cluster, and plans again.
 //
-// It also reports whether a group is short: whether it lacks a voter, or has a dead one. If none is, all
-// steps are for balance or to empty a draining node, and fewer groups change at a time.
+// short reports whether any group lacks a voter or has a dead one. If it is false, all steps are for balance or for a drain, and
+// fewer groups change at a time.
 //
-// No step leaves a group that works with fewer working voters than a majority
-// of its voters, and none takes away a healthy voter that has to be replaced
-// before its replacement votes. DESIGN.md has the order of steps and why.
+// No step leaves a working group with fewer healthy voters than a quorum. No step removes a healthy voter before its replacement
+// votes. DESIGN.md explains the order of the steps.
 func Plan(nodes []Node, groups []GroupPlacement, target [][]string, leaders []string) (steps []Step, short bool) {
 	states, most := statesOf(nodes), maxBalanced
 	ranks := zoneRanksOf(nodes)
@@ -46,17 +44,17 @@ func Plan(nodes []Node, groups []GroupPlacement, target [][]string, leaders []st
 type groupPlan struct {
 	states states
 	g      *GroupPlacement
-	want   []string
-	leader string // wanted
+	want   []string // the nodes that should have a replica
+	leader string   // the node that should lead
 	// wrongZone says that the wanted leader has a lower ZoneRank than the present one.
 	wrongZone bool
 
 	voters  int        // replicas whose vote raft counts
 	healthy int        // voters that answer
-	dead    []*Replica // voters that are lost for good
+	dead    []*Replica // voters that are permanently lost
 	surplus []*Replica // other voters that are not wanted
-	ready   []*Replica // learners to promote
-	joining int        // wanted replicas without a vote, but for those on unavailable nodes
+	ready   []*Replica // caught-up learners that can be promoted
+	joining int        // wanted replicas that do not vote yet, except on unavailable nodes
 	missing int        // wanted nodes without a voter
 	blocked int        // missing voters whose nodes are unavailable
 }
@@ -103,8 +101,7 @@ func newGroupPlan(states states, g *GroupPlacement, want []string, leader string
 
 func byID(a, b *Replica) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Node, b.Node)) }
 
-// dropRank ranks replicas that are not wanted: the first is dropped first, the
-// leader last.
+// dropRank orders unwanted replicas for removal. The lowest rank is removed first, and the leader last.
 func (c *groupPlan) dropRank(r *Replica) int {
 	switch state := c.states.of(r.Node); {
 	case r.Node == c.g.Leader:
@@ -128,8 +125,8 @@ func (c *groupPlan) wanted(r *Replica) bool {
 // short reports whether the group lacks voters, or has dead ones.
 func (c *groupPlan) short() bool { return len(c.dead) > 0 || c.voters < len(c.want) }
 
-// urgency orders groups: those that miss voters by how many failures more they
-// survive, then those on nodes that drain, then the others.
+// urgency returns a group's priority, where lower is more urgent. Groups that lack voters come first, ordered by how many more
+// failures they tolerate. Groups on draining nodes follow, and then all others.
 func (c *groupPlan) urgency() int {
 	const many = 1 << 10
 	if c.short() {
@@ -152,7 +149,7 @@ func (c *groupPlan) tieBreak() int {
 	return int(c.g.ID)
 }
 
-// step makes a step about a replica.
+// step returns a step of the given kind for replica r, and true.
 func (c *groupPlan) step(kind Kind, r *Replica) (Step, bool) {
 	return Step{Kind: kind, Group: c.g.ID, Replica: r.ID, Node: r.Node, ConfigChange: c.g.ConfigChange}, true
 }
@@ -181,16 +178,14 @@ func (c *groupPlan) next(t *catchUps) (Step, bool) {
 	return c.balance(t)
 }
 
-// led reports whether a voter leads that is able to. Otherwise what was observed
-// is old already.
+// led reports whether the observed leader is an intact voter. If it is not, the observation is already outdated.
 func (c *groupPlan) led() bool {
 	return slices.ContainsFunc(c.g.Replicas, func(r Replica) bool {
 		return r.Node == c.g.Leader && votes(&r) && !r.Lost && !r.Orphan
 	})
 }
 
-// deleteReplica deletes replicas from the catalog that raft does not have and that are
-// not about to join.
+// deleteReplica deletes a replica from the catalog if it is not in the Raft group and is not about to join it.
 func (c *groupPlan) deleteReplica() (Step, bool) {
 	for i := range c.g.Replicas {
 		if r := &c.g.Replicas[i]; !r.Member && !r.Orphan && (r.Removed || !c.wanted(r)) {
@@ -211,19 +206,18 @@ func (c *groupPlan) dropLearner() (Step, bool) {
 	return Step{}, false
 }
 
-// dropDead drops a dead voter as soon as that gains something. Dropping one out of an even number raises the number
-// of failures that the group survives; one out of an odd number does not. So the
-// only one out of an odd number stays until its replacement is ready to vote, unless
-// it stands in the way of that, the number is to shrink anyway, or the group is to be divided.
+// dropDead removes a dead voter as soon as that helps. Removing one from an even number of voters raises the number of failures
+// that the group tolerates, but removing one from an odd number does not. A single dead voter of an odd number therefore stays
+// until its replacement is ready to vote. It goes earlier only if the replacement needs its node, or if the group is about to
+// shrink or be split.
 func (c *groupPlan) dropDead() (Step, bool) {
 	for _, r := range c.dead {
 		if r.Node == c.g.Leader {
 			continue // its leadership has to be transferred first
 		}
 		gains := c.g.Large || c.voters%2 == 0 || len(c.dead) > 1 || len(c.ready) > 0 || c.voters > len(c.want) || slices.Contains(c.want, r.Node)
-		// That there is a leader proves that a majority works, even if less seem
-		// to: a node that was removed may still be running. Of that majority, a
-		// lost replica cannot be one.
+		// A leader proves that a quorum works, even if fewer voters appear healthy, since a removed node may still be running.
+		// A lost replica cannot be part of that quorum, but any other dead voter may be.
 		proven := majority(c.voters)
 		if !r.Lost {
 			proven--
@@ -235,10 +229,10 @@ func (c *groupPlan) dropDead() (Step, bool) {
 	return Step{}, false
 }
 
-// dropSurplus drops a voter that is not wanted, once there are more than
-// wanted: when all wanted ones vote, or the number is even, in which case one
-// less survives as many failures. While a voter is on a draining node, none goes if the group
-// would have fewer than it has to keep. A healthy voter then also waits until the silent ones are back or replaced.
+// dropSurplus removes an unwanted voter while the group has more voters than its target. It waits until all wanted replicas vote,
+// or until the number of voters is even, in which case one fewer tolerates as many failures. While a voter is on a draining node,
+// no removal may leave fewer than Keep voters. The removal of a healthy voter then also waits until unresponsive voters are
+// back or replaced.
 func (c *groupPlan) dropSurplus() (Step, bool) {
 	if c.voters <= len(c.want) || c.missing > 0 && c.voters%2 != 0 {
 		return Step{}, false
@@ -267,14 +261,12 @@ func (c *groupPlan) dropSurplus() (Step, bool) {
 	return Step{}, false
 }
 
-// promote gives a learner a vote. Out of an even number of voters, that raises
-// the number of failures the group survives. Out of an odd number it does not,
-// and slows writes down; so then it has to be clear that another step will
-// follow at once, or that none has to. The second copy does not wait for a third that
-// is on an unavailable node. Either way a group that works (it has a leader) still does:
-// there is one more voter that works, and the majority is larger by one at most.
+// promote makes a caught-up learner a voter. With an even number of voters, that raises the number of failures that the group
+// tolerates. With an odd number it does not, and it slows down writes. The promotion then happens only if another step will
+// follow immediately, or if no more are needed. A second voter does not wait for a third on an unavailable node.
+// A promotion never costs a working group its quorum, because it adds a healthy voter and raises the quorum by at most one.
 //
-// A leader that is to be replaced hands over first: else the number would be even until it has.
+// A leader that is to be replaced transfers its leadership first. Otherwise the number of voters would stay even until it has.
 func (c *groupPlan) promote() (Step, bool) {
 	if len(c.ready) == 0 {
 		return Step{}, false
@@ -292,8 +284,8 @@ func (c *groupPlan) promote() (Step, bool) {
 	return Step{}, false
 }
 
-// add allocates the next replica, or adds it as a learner: two at a time if voters have to come in pairs,
-// else one.
+// add adds an allocated replica to the Raft group as a learner, or else allocates the next replica. A group gets two new replicas
+// at a time if it needs both to keep an odd number of voters, and otherwise one.
 func (c *groupPlan) add(t *catchUps) (Step, bool) {
 	for i := range c.g.Replicas {
 		r := &c.g.Replicas[i]
@@ -315,8 +307,7 @@ func (c *groupPlan) add(t *catchUps) (Step, bool) {
 	return Step{}, false
 }
 
-// vacant reports whether a node may get a replica: it works, and has none of
-// any kind.
+// vacant reports whether a node may get a replica of the group: it is active, and has none yet, not even a lost one.
 func (c *groupPlan) vacant(node string) bool {
 	return c.states.of(node) == NodeActive &&
 		!slices.ContainsFunc(c.g.Replicas, func(r Replica) bool { return r.Node == node })
@@ -335,8 +326,8 @@ func (c *groupPlan) balance(t *catchUps) (Step, bool) {
 	return step, ok
 }
 
-// evacuateLeader transfers leadership off a node that drains or is gone: to the wanted leader, and off a
-// gone node, though it still answers, to any healthy voter.
+// evacuateLeader transfers leadership from a draining or gone node to the wanted leader. If that is not possible and the node is
+// gone, although it still answers, any healthy voter will do.
 func (c *groupPlan) evacuateLeader() (Step, bool) {
 	step, ok := c.transferLeader()
 	if ok || c.states.of(c.g.Leader) == NodeDraining {

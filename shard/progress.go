@@ -6,10 +6,9 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Moves returns what differs from the target: one move for each replica that
-// has to be copied, with the replica it takes the place of. From is "" if it
-// takes none's place, To is "" if a replica only goes. It tells an admin what is
-// going on; it is not what Plan works from.
+// Moves lists the differences between the groups and the target, with one move for each replica that is to be added or removed.
+// From is the node whose replica goes, or "" if the move only adds one. To is the node that gets a replica, or "" if the move only
+// removes one. The list is for operators, and Plan does not use it.
 func Moves(nodes []Node, groups []GroupPlacement, target [][]string) (moves []base.Move) {
 	states := statesOf(nodes)
 	for i := range groups {
@@ -20,7 +19,7 @@ func Moves(nodes []Node, groups []GroupPlacement, target [][]string) (moves []ba
 				to = append(to, node)
 			}
 		}
-		if len(c.want) > 0 { // or else there is nowhere to go
+		if len(c.want) > 0 { // with an empty target, the replicas have nowhere to go and stay
 			for j := range c.g.Replicas {
 				if r := &c.g.Replicas[j]; !c.wanted(r) {
 					from = append(from, r.Node)

@@ -2,8 +2,9 @@ package shard
 
 import "github.com/cespare/xxhash/v2"
 
-// Reader returns which of some nodes with a copy serves the reads of another one, "" without any: an active one if there
-// is one, and then one in the same zone. Of several it is that with the highest rendezvous hash, so that they share the reads.
+// Reader chooses which of the nodes, which all have a replica, serves the reads of the node from in the given zone. It prefers
+// active nodes, and then nodes in the same zone. The highest rendezvous hash breaks ties, which spreads the readers over the
+// replicas. It returns "" if nodes is empty.
 func Reader(from, zone string, nodes []Node) string {
 	best, bestRank, highest := "", 0, uint64(0)
 	for _, n := range nodes {

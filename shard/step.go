@@ -11,18 +11,18 @@ type Kind uint8
 
 // The kinds of steps.
 const (
-	// AllocateReplica: the catalog gives Node a replica of Group, with a new id.
-	// Replica is 0. It must refuse if Node has one already.
+	// AllocateReplica records a new replica of Group on Node in the catalog, with a new ID. Replica is 0.
+	// It must not add a second replica if Node already has one.
 	AllocateReplica Kind = iota + 1
-	// AddLearner: raft adds Replica on Node without a vote.
+	// AddLearner adds Replica on Node to the Raft group, without a vote.
 	AddLearner
-	// Promote: raft gives the learner Replica on Node a vote.
+	// Promote makes the learner Replica on Node a voter.
 	Promote
-	// TransferLeader: the leader transfers leadership to Replica on Node.
+	// TransferLeader transfers the group's leadership to Replica on Node.
 	TransferLeader
-	// RemoveMember: raft removes Replica, which is or was on Node.
+	// RemoveMember removes Replica, which is or was on Node, from the Raft group.
 	RemoveMember
-	// DeleteReplica: the catalog drops Replica; Node then deletes its data.
+	// DeleteReplica deletes Replica from the catalog. Node then deletes its data.
 	DeleteReplica
 )
 
@@ -53,13 +53,13 @@ func (k Kind) Membership() bool { return k == AddLearner || k == Promote || k ==
 // OfCatalog reports whether the step changes the catalog, not a raft group.
 func (k Kind) OfCatalog() bool { return k == AllocateReplica || k == DeleteReplica }
 
-// Step is one change. Making it again does no harm.
+// Step is one change to a group. Executing it twice is harmless.
 type Step struct {
 	Kind    Kind
 	Group   base.GroupID
 	Replica uint64
 	Node    string
-	// ConfigChange is that of the group the step was planned from.
+	// ConfigChange is the GroupPlacement.ConfigChange from which the step was planned.
 	ConfigChange uint64
 }
 
@@ -68,31 +68,31 @@ func (s Step) String() string {
 	return fmt.Sprintf("%v: group %d, replica %d on %s", s.Kind, s.Group, s.Replica, s.Node)
 }
 
-// The limits of what is in progress at a time.
+// The limits on concurrent work.
 const (
-	// maxRepaired is how many groups may have learners that are catching up while a group lacks a voter:
-	// enough to keep the disks of some nodes busy, not enough for users to suffer.
+	// maxRepaired is how many groups may have learners catching up while any group lacks a voter. It is enough to keep several
+	// nodes' disks busy, without hurting users.
 	maxRepaired = 8
-	// maxBalanced is the same while none does: balance has time. Two may be stuck on one bad node.
+	// maxBalanced is the same limit while no group lacks a voter, since rebalancing is not urgent. It exceeds maxPerNode, so that
+	// one bad node cannot block all moves.
 	maxBalanced = 3
-	// maxPerNode is how many learners one node may feed, as the leader of their groups: with more snapshots
-	// to stream, raft's transport refuses some and then pauses for all. As many may catch up on one node.
+	// maxPerNode is how many learners a node may send snapshots to as a leader, and also how many may catch up on one node.
+	// With more concurrent snapshots, Raft's transport refuses some and then pauses all of them.
 	maxPerNode = 2
-	// maxTransfers is how many leaders one plan moves for the sake of balance: each costs its shard some
-	// milliseconds.
+	// maxTransfers is how many leaders one plan moves for balance. Each transfer pauses its group for a few milliseconds.
 	maxTransfers = 4
 )
 
 // catchUps counts the learners that catch up, or will soon, against the limits.
 type catchUps struct {
-	most      int // of groups
-	groups    map[base.GroupID]bool
-	allocated learners // also those that raft does not have yet
-	added     learners // those in raft
+	most      int                   // the limit on len(groups)
+	groups    map[base.GroupID]bool // the groups that have such a learner
+	allocated learners              // all such learners, including those that are only in the catalog so far
+	added     learners              // those that are already in their Raft group
 	transfers int
 }
 
-// learners counts learners by the node that they are on, and by the one that feeds them.
+// learners counts learners by the node that they are on, and by the node of the leader that sends them their data.
 type learners struct{ on, from map[string]int }
 
 func (l learners) add(g *GroupPlacement, node string) {
@@ -100,13 +100,13 @@ func (l learners) add(g *GroupPlacement, node string) {
 	l.from[g.Leader]++
 }
 
-// mayAdd reports whether the limits allow one more.
+// mayAdd reports whether maxPerNode allows one more learner of group g on node.
 func (l learners) mayAdd(g *GroupPlacement, node string) bool {
 	return l.on[node] < maxPerNode && l.from[g.Leader] < maxPerNode
 }
 
-// newCatchUps counts the present learners. Those that cannot be fed now (no leader, or their node is
-// suspect or full) do not count, so that they do not block others.
+// newCatchUps counts the existing learners. It skips those that cannot make progress, because their group has no leader or their
+// node is suspect or full, so that they do not block others.
 func newCatchUps(most int, states states, groups []GroupPlacement) *catchUps {
 	t := &catchUps{
 		most: most, groups: map[base.GroupID]bool{},

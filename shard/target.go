@@ -11,13 +11,11 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Target returns the wanted nodes of each group, in the order of groups, each
-// sorted by id. It depends on nothing but its arguments, and not on their
-// order. DESIGN.md has the algorithm and why it converges.
+// Target returns the nodes that should have a replica of each group, in the order of groups, with each list sorted by ID.
+// The result depends only on the arguments, and not on their order. DESIGN.md describes the algorithm and why it converges.
 //
-// A group gets as many replicas as Voters says for the nodes that are active or suspect; fewer for a
-// while if suspect nodes, which get nothing new, are among those it would need.
-// It gets none if there is no such node at all.
+// A group gets as many replicas as Voters returns for the number of nodes that are neither draining nor gone. Suspect nodes get no
+// new replicas, so a group that would need one of them gets fewer for now. Without any usable node, a group gets none.
 func Target(nodes []Node, groups []GroupPlacement) [][]string {
 	p := newPlacement(nodes, groups)
 	for _, s := range p.shards {
@@ -26,8 +24,8 @@ func Target(nodes []Node, groups []GroupPlacement) [][]string {
 	for _, s := range p.shards {
 		p.fill(s)
 	}
-	// Nothing moves for the sake of order while a node is suspect: it will be
-	// back or gone soon, and each of the two wants another order.
+	// Nothing moves for spread or balance while a node is suspect. It will soon be either back or gone, and each outcome calls for
+	// a different placement.
 	if !p.suspects {
 		for _, s := range p.shards {
 			p.spread(s)
@@ -41,39 +39,38 @@ func Target(nodes []Node, groups []GroupPlacement) [][]string {
 	return target
 }
 
-// placement is a placement that is being worked out. Nodes, zones and shards
-// are numbers here.
+// placement is the working state of Target. Nodes and zones are identified by their index.
 type placement struct {
 	nodes    []Node
-	zone     []int // of each node
-	zones    int
-	rank     []int // of each zone
+	zone     []int // by node: its zone
+	zones    int   // the number of zones
+	rank     []int // by zone: its Node.ZoneRank
 	ranks    int   // the highest rank plus one
-	suspects bool
+	suspects bool  // whether any node is suspect
 
-	shards []*shardPlacement // sorted by group, the catalog last
+	shards []*shardPlacement // sorted by group ID, the catalog last
 
-	// In shards, by node:
-	load  []int     // its replicas in this placement
+	// Loads, measured in shards and indexed by node:
+	load  []int     // the total weight of its replicas in this placement
 	share []float64 // its fair share; see shares
 	lo    []float64 // balance brings the node to at least this
 	hi    []float64 // and to at most this
 }
 
-// shardPlacement is the placement of one shard.
+// shardPlacement is the working placement of one Raft group.
 type shardPlacement struct {
-	index  int // among the groups
+	index  int // the index in Target's groups argument
 	group  base.GroupID
-	load   int    // what a replica adds to the load of a node: its shards, none for the catalog
-	size   int    // wanted number of replicas
-	had    []bool // by node: there is a replica that may stay
-	voters int    // replicas that may stay, and vote
-	silent []int  // the suspect nodes of these
-	stuck  []int  // nodes that are suspect or full, to which one was on its way
-	in     []bool // by node: placed there
-	count  int    // how many of in
-	zones  []int  // by zone: how many of in
-	score  []float64
+	load   int       // the load that one replica adds to its node: the group's shard count, or 0 for the catalog
+	size   int       // wanted number of replicas
+	had    []bool    // by node: it already has a replica that may stay
+	voters int       // the number of voters among those replicas
+	silent []int     // the suspect nodes that have such a voter
+	stuck  []int     // suspect or full nodes that have a replica that does not vote yet
+	in     []bool    // by node: this placement puts a replica there
+	count  int       // the number of nodes that are set in the slice in
+	zones  []int     // by zone: the number of replicas that this placement puts there
+	score  []float64 // by node: its rendezvous score for the group
 }
 
 func newPlacement(nodes []Node, groups []GroupPlacement) *placement {
@@ -104,7 +101,7 @@ func newPlacement(nodes []Node, groups []GroupPlacement) *placement {
 	return p
 }
 
-// observe starts from what a group has, which may be more than it should.
+// observe returns a group's initial placement, which consists of its existing replicas. They may be more than it should have.
 func (p *placement) observe(states states, index int, g *GroupPlacement) *shardPlacement {
 	n := len(p.nodes)
 	s := &shardPlacement{
@@ -134,7 +131,7 @@ func (p *placement) observe(states states, index int, g *GroupPlacement) *shardP
 		s.score[i] = score(node.ID, g.ID)
 	}
 	s.size = size(max(g.Factor, 1), n, eligible, s.count)
-	if s.count >= s.size { // nothing waits for those that are stuck, so they may continue later
+	if s.count >= s.size { // the group does not need the stuck learners, so they may stay and resume later
 		for _, i := range s.stuck {
 			p.put(s, i)
 		}
@@ -142,22 +139,22 @@ func (p *placement) observe(states states, index int, g *GroupPlacement) *shardP
 	return s
 }
 
-// size is the number of replicas that a group should have, of which it has
-// some, with so many nodes in all and so many that may have one.
+// size returns how many replicas a group should have. nodes is the number of usable nodes, eligible is how many of them have or
+// can get a replica now, and have is the group's current number of replicas.
 func size(factor, nodes, eligible, have int) int {
 	full := Voters(factor, nodes)
 	if eligible >= full {
 		return full
 	}
-	// Suspect nodes are missing. What is there stays, odd or not.
+	// Some nodes cannot take a replica now. Keep the existing replicas, even if their number is even.
 	return max(Voters(factor, eligible), min(have, full))
 }
 
-// score is the rendezvous hash of a shard on a node: each of several nodes has the highest one with the same
-// probability, whatever other nodes there are.
+// score returns the rendezvous hash of a group on a node. Every node is equally likely to have the highest score, and a node's
+// score does not depend on the other nodes.
 func score(node string, group base.GroupID) float64 {
 	name := binary.BigEndian.AppendUint16(append([]byte(node), 0), uint16(group))
-	// 53 bits in the middle of (0, 1), never 0 and never 1.
+	// Map 53 bits of the hash to the open interval (0, 1).
 	unit := (float64(xxhash.Sum64(name)>>11) + 0.5) / (1 << 53)
 	return -1 / math.Log(unit)
 }
@@ -172,6 +169,7 @@ func (p *placement) names(s *shardPlacement) []string {
 	return names
 }
 
+// put places a replica of a group on node.
 func (p *placement) put(s *shardPlacement, node int) {
 	s.in[node] = true
 	s.count++
@@ -179,6 +177,7 @@ func (p *placement) put(s *shardPlacement, node int) {
 	p.load[node] += s.load
 }
 
+// take removes a group's replica from node.
 func (p *placement) take(s *shardPlacement, node int) {
 	s.in[node] = false
 	s.count--
@@ -186,23 +185,23 @@ func (p *placement) take(s *shardPlacement, node int) {
 	p.load[node] -= s.load
 }
 
-// more and less are the changes of the sum of load*load/(2*share) over all nodes, the imbalance, for each shard of a
-// replica that a node gets or gives away. A move makes the sum smaller if more(to) < less(from).
+// more returns the marginal cost, per shard, of adding a replica with the given load to a node. The cost is the increase in the
+// imbalance, which is the sum of load*load/(2*share) over all nodes. A move reduces the imbalance if more(to) < less(from).
 func (p *placement) more(node, load int) float64 {
 	return (float64(p.load[node]) + float64(load)/2) / p.share[node]
 }
 
+// less returns the marginal saving, per shard, of removing a replica with the given load from a node. See more.
 func (p *placement) less(node, load int) float64 {
 	return (float64(p.load[node]) - float64(load)/2) / p.share[node]
 }
 
-// fixed reports whether a node keeps what it has whatever is better.
+// fixed reports whether a node keeps its replicas even if another placement would be better.
 func (p *placement) fixed(node int) bool { return p.nodes[node].State == NodeSuspect }
 
-// trim takes replicas out of a group that has more than it should: in the zone
-// that has most of them, on the node that is loaded most. If a move is under
-// way, this never is the replica that was added by it: see DESIGN.md.
-// Of too many voters those on suspect nodes go first: a smaller group has no vote to spare.
+// trim removes replicas from a group that has too many. It picks the zone with the most replicas, and there the most loaded node.
+// During a move, this drops the old replica rather than the new one; see DESIGN.md. If the group has too many voters, those on
+// suspect nodes go first, because the smaller group cannot afford an unresponsive voter.
 func (p *placement) trim(s *shardPlacement) {
 	for _, node := range s.silent[:min(len(s.silent), max(s.voters-s.size, 0))] {
 		p.take(s, node)
@@ -218,11 +217,12 @@ func (p *placement) trim(s *shardPlacement) {
 	}
 }
 
-// shrinks reports whether a group has more voters than a move explains. The move of a single copy cannot be told from a shrinking.
+// shrinks reports whether a group has more voters than a move would explain. With a single replica, a move cannot be distinguished
+// from a shrink, and counts as one.
 func (s *shardPlacement) shrinks() bool { return s.voters > s.size+1 || s.size == 1 && s.voters == 2 }
 
-// worse reports whether a replica on a should go before one on b. A group that shrinks leaves full nodes first: with them it might take
-// no writes, and their data may be wrong, which others cannot see of a full node.
+// worse reports whether the replica on node a should be removed before the one on node b. A shrinking group leaves full nodes
+// first. They could block its writes, and their data may be corrupt without other nodes being able to tell.
 func (p *placement) worse(s *shardPlacement, a, b int) bool {
 	if p.fixed(a) != p.fixed(b) {
 		return p.fixed(b)
@@ -239,8 +239,8 @@ func (p *placement) worse(s *shardPlacement, a, b int) bool {
 	return s.score[a] < s.score[b]
 }
 
-// fill adds the replicas that a group lacks. One that has not arrived yet on a node
-// that is suspect is not counted, unless there is no other node.
+// fill adds the replicas that a group lacks. It falls back to a stuck learner, on a suspect or full node, only if no other node
+// is available.
 func (p *placement) fill(s *shardPlacement) {
 	for s.count < s.size {
 		node := p.best(s)
@@ -256,10 +256,9 @@ func (p *placement) fill(s *shardPlacement) {
 	}
 }
 
-// best returns the node that should have one more replica of a shard: in a zone
-// that has fewest of them, the highest score of those that are under their
-// share; if there are none, of those under the bound; if there are none, the
-// node that is loaded least. It returns -1 if there is no node.
+// best returns the node that should get the group's next replica, or -1 if there is none. It considers only the zones with the
+// fewest replicas of the group. There it picks the highest score among the nodes below their share, or else among those below
+// their upper bound. If all are at their bound, it picks the least loaded node.
 func (p *placement) best(s *shardPlacement) int {
 	free := func(i int) bool { return !s.in[i] && p.nodes[i].State == NodeActive }
 	fewest := math.MaxInt
@@ -290,6 +289,7 @@ func (p *placement) best(s *shardPlacement) int {
 	return best
 }
 
+// tier classifies a node's load: 0 if it is below its share, 1 if it is below its upper bound, and 2 otherwise.
 func (p *placement) tier(node int) int {
 	switch load := float64(p.load[node]); {
 	case load < p.share[node]:
@@ -301,8 +301,8 @@ func (p *placement) tier(node int) int {
 	}
 }
 
-// spread moves replicas of a shard from zones that have two or more of them
-// than another zone that has a node for it, or one more than such a zone of a lower rank.
+// spread evens out a group's replicas over the zones. A replica moves to a zone with a free node if that zone has at least two
+// fewer replicas, or has one fewer and a lower rank.
 func (p *placement) spread(s *shardPlacement) {
 	for range s.count {
 		to := p.best(s)

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// addCost orders the zones for the next replica of a group: by the replicas that they have of it, then by rank.
+// addCost orders the zones for a group's next replica, lowest first: by how many replicas of the group they have, and then by rank.
 func (p *placement) addCost(s *shardPlacement, zone int) int {
 	return s.zones[zone]*p.ranks + p.rank[zone]
 }
@@ -18,8 +18,9 @@ func (p *placement) spreadGain(s *shardPlacement, from, to int) int {
 	return p.addCost(s, from) - p.ranks - p.addCost(s, to)
 }
 
-// extraReplicas returns whether a zone must and whether it may get one of a group's extra replicas, as 0 or 1. Those are
-// left over once each zone has level replicas, or one on each of its nodes.
+// extraReplicas returns the minimum and maximum number of a group's extra replicas that a zone gets, each 0 or 1. The extra
+// replicas are those left over once each zone has level replicas, or one on each of its nodes if it has fewer nodes.
+// Zones with a lower rank get them first.
 func (p *placement) extraReplicas(zone int, nodes []int, level, extra int) (least, most int) {
 	before, equal := 0, 0
 	for z, n := range nodes {
@@ -40,7 +41,7 @@ func (p *placement) extraReplicas(zone int, nodes []int, level, extra int) (leas
 	return 0, 1
 }
 
-// zoneRanks has Node.ZoneRank by node.
+// zoneRanks maps node IDs to their Node.ZoneRank.
 type zoneRanks map[string]int
 
 func zoneRanksOf(nodes []Node) zoneRanks {

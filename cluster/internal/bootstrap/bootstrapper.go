@@ -16,49 +16,46 @@ import (
 )
 
 const (
-	// A node that waits for others logs their addresses after firstWarning, and every
-	// warningInterval then.
+	// A node that waits for others logs their addresses after firstWarning, and then every warningInterval.
 	firstWarning    = time.Second
 	warningInterval = 5 * time.Second
-	// callInterval is the mean time between two calls of an address.
+	// callInterval is the mean time between two calls to the same address.
 	callInterval = 50 * time.Millisecond
 	// callTimeout bounds each call.
 	callTimeout = 2 * time.Second
 )
 
-// Config is what a Bootstrapper needs. Self, Settings and the functions must be given.
+// Config configures a Bootstrapper. Self, Settings, Save and Call are required.
 type Config struct {
 	Self     Peer
-	Settings Settings // Expect 0 = found nothing, join what there is
+	Settings Settings // with Expect 0, the node only joins an existing cluster
 	Defaults Defaults
-	// Outside keeps the node from being a witness, for which it would need a disk. Other nodes ignore it in their peer lists.
-	// Settings.Expect must be 0.
+	// Outside keeps the node out of all proposals, because an acceptor needs a disk for its promises. Other nodes ignore it in
+	// their peer lists. Settings.Expect must be 0.
 	Outside bool
-	// OldestProtocol and NewestProtocol are what this version speaks with other
-	// nodes; ranges that do not meet are refused.
+	// OldestProtocol and NewestProtocol are the range of inter-node protocol versions that this release supports.
+	// Nodes whose ranges do not overlap refuse each other.
 	OldestProtocol, NewestProtocol uint32
-	// Peers are the addresses of other nodes; this node's own may be among
-	// them. Each must lead to one node, unless Each knows to which.
+	// Peers are the addresses of other nodes, and may include this node's own. Each address must lead to a single node, unless
+	// the function Each expands it.
 	Peers []string
-	// Each returns an address for each IP address of a peer's name, in a fixed order: the address, "@" and the
-	// IP address. It returns none if there is only one. It may be nil.
+	// Each expands a peer address whose name has several IP addresses. It returns one "address@IP" for each IP address, in a
+	// stable order, and nothing if the name has only one. It may be nil.
 	Each func(ctx context.Context, addr string) []string
-	// Saved is what Save was given last, nil in a new data directory.
+	// Saved is the data last passed to Save, or nil in a new data directory.
 	Saved []byte
-	// Save makes the bytes durable in place of the last ones. If it fails, Run
-	// does.
+	// Save durably replaces the saved state. If it fails, Run fails.
 	Save func(data []byte) error
-	// MayAccept is called before the node agrees to found a cluster. After base.ErrUnavailable, Run keeps looking for a cluster to
-	// join, and asks again. Any other error ends Run. It may be nil.
+	// MayAccept is called before the node accepts a proposal. After base.ErrUnavailable, Run keeps looking for a cluster to
+	// join, and calls MayAccept again later. Any other error ends Run. It may be nil.
 	MayAccept func(context.Context) error
-	// Call has the node at the address answer: its Bootstrapper.Answer. It is used by
-	// many goroutines at once.
+	// Call sends a request to Bootstrapper.Answer of the node at addr. It must be safe for concurrent use.
 	Call func(ctx context.Context, addr string, request []byte) ([]byte, error)
 
-	Logger *slog.Logger // nil = none
+	Logger *slog.Logger // nil discards the log
 }
 
-// NewCluster is what founders agree on. All of them get the same.
+// NewCluster describes the cluster that the founders have agreed on. All founders get the same value.
 type NewCluster struct {
 	ID       string // 16 bytes in hexadecimal
 	Settings Settings
@@ -67,12 +64,12 @@ type NewCluster struct {
 
 // Result is how Run ended: exactly one of the two is set.
 type Result struct {
-	Founded *NewCluster // this node founds that cluster together with the others
-	Join    *Membership // a peer is a member of that cluster
+	Founded *NewCluster // this node is a founder of the new cluster
+	Join    *Membership // this node should join the existing cluster
 }
 
-// Bootstrapper finds the cluster of a node, or founds it with others. Its methods are
-// safe for concurrent use, but Run runs once at a time.
+// Bootstrapper finds an existing cluster for a node, or bootstraps one with other nodes. Its methods are safe for concurrent
+// use, but calls of Run must not overlap.
 type Bootstrapper struct {
 	cfg Config
 
@@ -108,7 +105,7 @@ func New(cfg Config) (*Bootstrapper, error) {
 	return &Bootstrapper{cfg: cfg, core: core}, nil
 }
 
-// restore returns what the node had promised.
+// restore decodes the node's saved promises, and checks them against cfg.
 func restore(cfg *Config) (durable, error) {
 	if cfg.Saved == nil {
 		return durable{}, nil
@@ -125,17 +122,15 @@ func restore(cfg *Config) (durable, error) {
 	return d, nil
 }
 
-// HasAccepted reports whether the node has agreed to found a cluster with others, which may
-// have come about.
+// HasAccepted reports whether the node has accepted a proposal for a new cluster. That cluster may exist by now.
 func (b *Bootstrapper) HasAccepted() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.core.durable.accepted != nil
 }
 
-// SetMember has the node answer as a member of the cluster from now on, for good.
-// It must be called only when the data directory says so durably, and not while
-// Run runs.
+// SetMember makes the node answer as a member of the given cluster from now on. It must be called only after the membership is
+// durable, and not while Run is running.
 func (b *Bootstrapper) SetMember(m Membership) error {
 	m.Addresses = slices.Clone(m.Addresses[:min(len(m.Addresses), maxKnown)])
 	if fault := m.fault(); fault != "" {
@@ -150,10 +145,9 @@ func (b *Bootstrapper) SetMember(m Membership) error {
 	return nil
 }
 
-// Answer answers the call of another node. It may be used before, while and
-// after Run runs, and returns at once. The error wraps base.ErrCorrupt, or
-// base.ErrInvalid if the caller speaks another version of the protocol; it
-// belongs to the caller.
+// Answer handles a request from another node, and returns the response without waiting. It may be called before, during and
+// after Run. The error is meant for the remote node. It wraps base.ErrCorrupt for a malformed request, and base.ErrInvalid
+// for another version of the protocol.
 func (b *Bootstrapper) Answer(request []byte) ([]byte, error) {
 	m, err := decodeMessage(request)
 	if err != nil {
@@ -164,17 +158,15 @@ func (b *Bootstrapper) Answer(request []byte) ([]byte, error) {
 	return encodeMessage(b.core.handle(m)), nil
 }
 
-// Run calls the peers until the node founds a cluster or has found one. What it
-// returned once it returns again when the node starts anew with the same Saved:
-// Founded always, Join as long as a member answers. The error wraps
-//   - base.ErrUnavailable if ctx ended, and says which nodes it waited for,
-//   - base.ErrInvalid if a listed peer is in a cluster with another name or shard
-//     count or with protocols that this node does not speak, if all listed peers
-//     are so, or if the peers are members of two clusters,
-//   - that of Save or MayAccept.
+// Run calls the peers until the node has bootstrapped a cluster or discovered one. After a restart with the saved state, it
+// returns the same result: always for Founded, and for Join as long as a member answers. The error wraps
+//   - base.ErrUnavailable if ctx is done; the message names the nodes that Run was waiting for,
+//   - base.ErrInvalid if a listed peer is in a cluster with another name, shard count or protocol range, if all listed peers
+//     are incompatible with this node, or if the peers are members of two clusters,
+//   - the error of Save or MayAccept.
 func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 	b.mu.Lock()
-	b.core.fatal = nil // what was wrong at the last run may be right by now
+	b.core.fatal = nil // the problem of the previous Run may have been fixed
 	b.mu.Unlock()
 	calls, cancel := context.WithCancel(ctx)
 	answers, calling := make(chan answer), map[string]bool{} // addresses with a call in flight
@@ -190,7 +182,7 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 	defer tick.Stop()
 	defer warn.Stop()
 	began, stuck := time.Now(), false
-	var patience <-chan time.Time // for the other peers, once one is a member of a cluster
+	var patience <-chan time.Time // limits the wait for the other peers, once one peer is found in a cluster
 	for impatient := false; ; {
 		result, err := b.advance(ctx)
 		if err != nil || result.Founded != nil || result.Join != nil && (impatient || b.heardPeers()) {
@@ -224,10 +216,10 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 	}
 }
 
-// otherAnswers is how long a node that has found a cluster waits for its other peers: they may be in another one.
+// otherAnswers is how long a node that has discovered a cluster waits for its other peers, which may be in a different cluster.
 const otherAnswers = time.Second
 
-// heardPeers reports whether each address of the peer list has been called.
+// heardPeers reports whether a call to each listed peer has succeeded or failed.
 func (b *Bootstrapper) heardPeers() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -235,14 +227,14 @@ func (b *Bootstrapper) heardPeers() bool {
 }
 
 const (
-	// firstLookup is how long the first calls wait for what the names of the peers lead to.
+	// firstLookup bounds the initial DNS lookup of the peers, for which the first calls wait.
 	firstLookup = 2 * time.Second
-	// lookupInterval is between two lookups: the name of a service leads to a node once that has started.
+	// lookupInterval is the time between DNS lookups. A service name includes a node only once that node has started.
 	lookupInterval = time.Second
 )
 
-// watchNames sets the peer list, and sends another one whenever its names lead to other nodes, until ctx ends. Then it
-// closes ended.
+// watchNames resolves the peer list and sets it. It then sends a new list on lists whenever the names resolve differently.
+// When ctx is done, it stops and closes ended.
 func (b *Bootstrapper) watchNames(ctx context.Context) (lists <-chan []string, ended <-chan struct{}) {
 	changed, done := make(chan []string), make(chan struct{})
 	if b.cfg.Each == nil {
@@ -276,7 +268,7 @@ func (b *Bootstrapper) watchNames(ctx context.Context) (lists <-chan []string, e
 	return changed, done
 }
 
-// lookUp returns the peer list with an address for each node.
+// lookUp returns the peer list with each name expanded by Config.Each.
 func (b *Bootstrapper) lookUp(ctx context.Context) (list []string) {
 	each := make([][]string, len(b.cfg.Peers))
 	var all sync.WaitGroup
@@ -299,7 +291,7 @@ func (b *Bootstrapper) setPeers(list []string) {
 	b.core.setPeers(list)
 }
 
-// advance makes the promises that are due, each on the disk first, and returns the result, zero if there is none yet.
+// advance makes all promises that are due, saving each before it takes effect. It returns the zero Result if there is none yet.
 func (b *Bootstrapper) advance(ctx context.Context) (Result, error) {
 	for {
 		b.mu.Lock()
@@ -310,7 +302,7 @@ func (b *Bootstrapper) advance(ctx context.Context) (Result, error) {
 		}
 		accepts := next.accepted != nil && b.core.durable.accepted == nil
 		b.mu.Unlock()
-		// Meanwhile the core may handle requests: that changes no promise.
+		// The core may handle requests while the lock is released. That is safe, because handling a request changes no promise.
 		if accepts && b.cfg.MayAccept != nil {
 			if err := b.cfg.MayAccept(ctx); errors.Is(err, base.ErrUnavailable) {
 				return Result{}, nil
@@ -330,7 +322,7 @@ func (b *Bootstrapper) advance(ctx context.Context) (Result, error) {
 	}
 }
 
-// requests returns what to send to which addresses.
+// requests returns the encoded request for each address that is to be called.
 func (b *Bootstrapper) requests() map[string][]byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -341,7 +333,7 @@ func (b *Bootstrapper) requests() map[string][]byte {
 	return requests
 }
 
-// answer is the end of a call: a message or an error.
+// answer is the result of a call: a message or an error.
 type answer struct {
 	addr string
 	msg  *message

@@ -14,24 +14,24 @@ const (
 	messageVersion = 1
 	durableVersion = 1
 	sumBytes       = 8
-	maxBytes       = 1 << 20 // of a message or a file; the bounds allow no more
+	maxBytes       = 1 << 20 // of a message or the state file; valid ones are always smaller
 )
 
-// durable is what a node has promised, as it is on its disk.
+// durable is the state that a node saves on disk: the promises that it has made to other nodes.
 type durable struct {
 	minBallot uint64    // no proposal with a lower ballot will be accepted
-	accepted  *proposal // nil = none
-	decided   bool      // every acceptor has accepted it
+	accepted  *proposal // the proposal that the node has accepted, or nil
+	decided   bool      // every acceptor has accepted that proposal
 }
 
-// encodeDurable returns the file of a node: a version byte, whose it is, the
-// promises, and the xxhash64 of all that.
+// encodeDurable returns the contents of a node's state file: a version byte, the node's key, its promises, and the xxhash64 of
+// all preceding bytes.
 func encodeDurable(self nodeKey, d durable) []byte {
 	buf := appendDurable(appendKey([]byte{durableVersion}, self), d)
 	return wire.AppendUint64(buf, xxhash.Sum64(buf))
 }
 
-// CheckSaved returns an error that wraps base.ErrCorrupt for damaged bytes of Config.Save. None at all are sound.
+// CheckSaved checks data that was passed to Config.Save. The error wraps base.ErrCorrupt if it is corrupt. Empty data is valid.
 func CheckSaved(buf []byte) error {
 	if len(buf) == 0 {
 		return nil
@@ -135,30 +135,29 @@ func appendKey(buf []byte, k nodeKey) []byte {
 
 func readKey(r *wire.Reader) nodeKey { return nodeKey{r.String(maxIDBytes), r.String(idDigits)} }
 
-// status is what a node is.
+// status says whether the sender of a message belongs to a cluster.
 type status byte
 
 const (
 	statusFresh   status = 1 // belongs to no cluster
 	statusJoining status = 2 // knows of a cluster and is about to join it
-	statusMember  status = 3 // belongs to one
-	statusOutside status = 4 // belongs to none, and takes no part in a bootstrap; only in answers
+	statusMember  status = 3 // belongs to a cluster
+	statusOutside status = 4 // belongs to no cluster, and takes no part in a bootstrap; only in responses
 )
 
-// message is both the request and the answer of a call: what its sender is, has
-// promised and knows.
+// message is both the request and the response of a call. It carries the sender's identity, promises and known peers.
 type message struct {
 	to         string // the address that was called; "" in an answer
 	self       Peer
 	settings   Settings
-	oldest     uint32 // the protocols that it speaks
+	oldest     uint32 // oldest and newest are the range of protocol versions that the sender supports
 	newest     uint32
 	status     status
 	durable    durable
-	cluster    *Membership // of a member
-	resolved   []nodeKey   // where its peer list leads
-	unresolved []string    // addresses of the list that lead nowhere yet
-	known      []string    // addresses of nodes that have answered it
+	cluster    *Membership // the sender's cluster; nil unless status is statusMember
+	resolved   []nodeKey   // the nodes that the sender's peer list leads to
+	unresolved []string    // the addresses in that list that have not led to a node yet
+	known      []string    // the addresses of nodes that have answered the sender
 }
 
 func encodeMessage(m *message) []byte {

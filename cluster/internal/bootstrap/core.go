@@ -15,9 +15,10 @@ type Membership struct {
 	Cluster   string // id, 16 bytes in hexadecimal
 	Name      string
 	Shards    int
-	Addresses []string // of members, at most 128
+	Addresses []string // addresses of members, at most 128
 }
 
+// fault describes what is invalid about m, or returns "" if it is valid.
 func (m *Membership) fault() string {
 	return cmp.Or(wire.FaultOfHex("cluster id", m.Cluster, idDigits), wire.FaultOfText("cluster name", m.Name, 0, maxNameBytes))
 }
@@ -30,29 +31,29 @@ type core struct {
 	oldest, newest uint32
 	peers          []string
 
-	durable durable     // as it is on the disk
-	member  *Membership // of the cluster this node belongs to
-	joining bool        // is about to join a cluster
+	durable durable     // the state as saved on disk
+	member  *Membership // the cluster that this node belongs to, or nil
+	joining bool        // this node is about to join a cluster
 	outside bool        // see Config.Outside
 
 	ownAddrs map[string]bool // addresses that lead to this node
 	contacts map[string]*contact
 	latest   map[nodeKey]*message // the latest message of each node
 
-	acks         map[nodeKey]bool // acceptors of the accepted proposal that accepted it
-	knownDecided bool             // a node knows that it is decided
-	isRejected   bool             // an acceptor rejects it
+	acks         map[nodeKey]bool // the acceptors that are known to have accepted durable.accepted
+	knownDecided bool             // some node knows that durable.accepted is decided
+	isRejected   bool             // an acceptor rejects durable.accepted
 	fatal        error
 }
 
-// contact is an address that is called.
+// contact is the state of one address that this node calls.
 type contact struct {
-	listed   bool
+	listed   bool     // the address is in the peer list, rather than learned from another node
 	last     *message // its last answer
 	ok       bool     // the last call was answered
-	failures int      // calls in a row that were not
+	failures int      // number of consecutive failed calls
 	problem  string   // why the node there cannot be in one cluster with this one
-	err      error    // of the last call
+	err      error    // the error of the last call
 }
 
 func newCore(self Peer, settings Settings, oldest, newest uint32, peers []string, d durable) *core {
@@ -69,7 +70,7 @@ func newCore(self Peer, settings Settings, oldest, newest uint32, peers []string
 	return c
 }
 
-// setPeers changes the peer list. That with which this node has accepted a proposal stays.
+// setPeers replaces the peer list. It does nothing once the node has accepted a proposal or is a member.
 func (c *core) setPeers(peers []string) {
 	if c.durable.accepted != nil || c.member != nil {
 		return
@@ -88,7 +89,7 @@ func (c *core) setPeers(peers []string) {
 	}
 }
 
-// commit takes over what has been written to the disk.
+// commit adopts a state that has been saved to disk.
 func (c *core) commit(d durable) {
 	c.durable = d
 	c.acks, c.knownDecided, c.isRejected = map[nodeKey]bool{}, d.decided, false
@@ -104,7 +105,7 @@ func (c *core) commit(d durable) {
 	}
 }
 
-// message returns what this node says of itself to the address.
+// message returns this node's message for the address to, which is "" for a response.
 func (c *core) message(to string) *message {
 	m := &message{
 		to: to, self: c.self, settings: c.settings, oldest: c.oldest, newest: c.newest,
@@ -140,7 +141,7 @@ func (c *core) resolved() (refs []nodeKey, unresolved []string) {
 		case x != nil && x.last != nil && x.last.status == statusOutside:
 		case x == nil || x.last == nil || x.problem != "":
 			if name, _, several := strings.Cut(addr, pin); several && len(behind[name]) == 1 && (x == nil || x.failures > 0) {
-				continue // another IP address of that node, such as one of a network for its operators
+				continue // a secondary IP address of a known node, such as that of a management network
 			}
 			unresolved = append(unresolved, addr)
 		default:
@@ -152,7 +153,7 @@ func (c *core) resolved() (refs []nodeKey, unresolved []string) {
 	return slices.Compact(refs), slices.Compact(unresolved)
 }
 
-// pin separates a name from one of its IP addresses, see Config.Each.
+// pin is the separator between a name and one of its IP addresses; see Config.Each.
 const pin = "@"
 
 // nodesBehindNames returns the nodes that have answered at the IP addresses of each name that has several.
@@ -175,7 +176,7 @@ func (c *core) nodesBehindNames() map[string]map[nodeKey]bool {
 	return nodes
 }
 
-// handle takes in a request and returns the answer. It makes no promise; step does.
+// handle processes a request and returns the response. It makes no promises; only step does.
 func (c *core) handle(m *message) *message {
 	if m.self.key() != c.self.key() && c.member == nil {
 		c.record(m)
@@ -195,7 +196,7 @@ func (c *core) addOwnAddr(addr string) {
 	}
 }
 
-// handleAnswer takes in the answer of an address that was called.
+// handleAnswer processes the response from an address that was called.
 func (c *core) handleAnswer(addr string, m *message) {
 	if m.self.key() == c.self.key() {
 		c.ownAddrs[addr] = true
@@ -234,7 +235,7 @@ func (c *core) handleFailure(addr string, err error) {
 	}
 	x.ok, x.err = false, err
 	x.failures++
-	const most = 5 // later it is called again if another node names it
+	const most = 5 // a dropped address is added again if another node mentions it
 	if x.failures > most && !x.listed && !c.isAcceptorAt(addr) {
 		delete(c.contacts, addr)
 	}
@@ -264,15 +265,15 @@ func (c *core) addContact(addr string) {
 // targets returns the addresses to call.
 func (c *core) targets() []string { return slices.Sorted(maps.Keys(c.contacts)) }
 
-// aliases returns the listed addresses that have led to this node. They are called too until the node accepts a proposal: the
-// name of a service, or one that was out of date, may lead to a member of a cluster later.
+// aliases returns the listed addresses that have led back to this node. They are still called until the node accepts a proposal,
+// because a service name or an outdated DNS record may later lead to a member of a cluster.
 func (c *core) aliases() []string {
 	return slices.DeleteFunc(slices.Clone(c.peers), func(addr string) bool {
 		return c.durable.accepted != nil || !c.ownAddrs[addr] || addr == c.self.Addr
 	})
 }
 
-// record takes in what a message says of its sender.
+// record stores m as its sender's latest message, and counts its vote.
 func (c *core) record(m *message) {
 	r := m.self.key()
 	if _, known := c.latest[r]; known || len(c.latest) < maxLatest {
@@ -281,7 +282,7 @@ func (c *core) record(m *message) {
 	c.countVote(m)
 }
 
-// countVote takes in what a message says of the accepted proposal, however old it is.
+// countVote notes whether m accepts, rejects or has decided this node's accepted proposal. The age of m does not matter.
 func (c *core) countVote(m *message) {
 	accepted := c.durable.accepted
 	if accepted == nil {
@@ -296,8 +297,7 @@ func (c *core) countVote(m *message) {
 	}
 }
 
-// ofCluster returns the cluster that the sender belongs to, or will as soon as
-// it is there; nil if it is fresh.
+// ofCluster returns the cluster that the sender belongs to, or has decided to bootstrap. It returns nil if there is none.
 func (m *message) ofCluster() *Membership {
 	if m.cluster == nil && m.durable.decided {
 		return m.durable.accepted.membership()
@@ -316,7 +316,7 @@ func (m *message) rejects(p *proposal) bool {
 // problem returns why the sender cannot be in one cluster with this node, or "".
 func (c *core) problem(m *message) string { return c.problemWith(&c.settings, m) }
 
-// problemWith is problem for other settings of this node.
+// problemWith is like problem, but assumes that this node has the given settings.
 func (c *core) problemWith(settings *Settings, m *message) string {
 	switch in := m.ofCluster(); {
 	case m.oldest > c.newest || m.newest < c.oldest:
@@ -333,8 +333,8 @@ func (c *core) problemWith(settings *Settings, m *message) string {
 	return ""
 }
 
-// result returns how the search ended, zero if it has not. It must be called only if step has
-// nothing to do.
+// result returns the outcome of the bootstrap, or the zero Result if there is none yet. It must be called only when step has
+// nothing left to do.
 func (c *core) result() (Result, error) {
 	accepted := c.durable.accepted
 	switch {
@@ -355,8 +355,8 @@ func (c *core) result() (Result, error) {
 	return Result{Join: found}, err
 }
 
-// heardPeers reports whether each listed peer has answered or cannot be reached, or what they say does not matter any
-// more.
+// heardPeers reports whether a call to each listed peer has succeeded or failed. It is also true once the node has accepted a
+// proposal, since the peers' answers cannot change the outcome then.
 func (c *core) heardPeers() bool {
 	return c.durable.accepted != nil || !slices.ContainsFunc(c.peers, func(addr string) bool {
 		x := c.contacts[addr]
@@ -364,8 +364,8 @@ func (c *core) heardPeers() bool {
 	})
 }
 
-// foundCluster returns the cluster that the reachable nodes belong to, nil if they are in
-// none. The caller owns it.
+// foundCluster returns the existing cluster that the reachable nodes belong to, or nil if there is none.
+// The caller owns the result.
 func (c *core) foundCluster() (found *Membership, err error) {
 	first := "" // the address of a member
 	for _, addr := range c.targets() {
@@ -387,8 +387,8 @@ func (c *core) foundCluster() (found *Membership, err error) {
 	return found, nil
 }
 
-// allContradict returns an error if each listed peer has answered and none of
-// them could be in one cluster with this node, whatever its defaults were.
+// allContradict returns an error if every listed peer has answered, and none is compatible with this node. Differences in
+// settings that are only defaults (see Defaults) do not count.
 func (c *core) allContradict() error {
 	first := ""
 	for _, addr := range c.peers {

@@ -12,14 +12,14 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// The bounds. Messages carry two lists of acceptors at most, so they stay small.
+// Size limits. A message carries at most two lists of acceptors, so messages stay small.
 const (
-	MaxExpect    = 128 // nodes that found a cluster; more join it afterwards
-	MaxPeers     = 128 // addresses in a peer list
-	MaxAcceptors = 256 // founders and all that their lists lead to
-	maxContacts  = 512 // addresses that a node calls
-	maxKnown     = 128 // addresses that a message passes on
-	maxLatest    = 1024
+	MaxExpect    = 128  // founders of a cluster; further nodes join afterward
+	MaxPeers     = 128  // addresses in a peer list
+	MaxAcceptors = 256  // founders and witnesses of a proposal
+	maxContacts  = 512  // addresses that a node calls
+	maxKnown     = 128  // addresses that a message passes on
+	maxLatest    = 1024 // nodes whose latest message is kept
 	maxIDBytes   = 128
 	maxNameBytes = 128
 	maxAddrBytes = 300
@@ -28,8 +28,8 @@ const (
 	maxBallot    = 1 << 40
 )
 
-// nodeKey names a fresh node. The directory is part of the name: what was promised
-// was promised by what is on that disk.
+// nodeKey identifies a node during the bootstrap. It includes the directory ID because promises are stored in the directory:
+// the same node with a wiped disk has forgotten them, and counts as a different node.
 type nodeKey struct{ node, directory string }
 
 func (r nodeKey) compare(o nodeKey) int {
@@ -46,6 +46,7 @@ type Peer struct {
 
 func (p *Peer) key() nodeKey { return nodeKey{p.Node, p.Directory} }
 
+// fault describes what is invalid about p, or returns "" if it is valid. The other fault methods do the same.
 func (p *Peer) fault() string {
 	return cmp.Or(
 		wire.FaultOfText("node id", p.Node, 1, maxIDBytes), wire.FaultOfHex("directory id", p.Directory, idDigits),
@@ -55,9 +56,9 @@ func (p *Peer) fault() string {
 
 // Settings are what founders have to agree on.
 type Settings struct {
-	Name        string // of the cluster; may be ""
-	Expect      int    // how many found it; 0 = only joins
-	Shards      int    // 0, for one that only joins, = any
+	Name        string // the name of the cluster; may be ""
+	Expect      int    // the number of founders; 0 if the node only joins
+	Shards      int    // a node that only joins may pass 0 to accept any count
 	Replication int
 }
 
@@ -73,15 +74,16 @@ func (t *Settings) fault() string {
 	return wire.FaultOfText("cluster name", t.Name, 0, maxNameBytes)
 }
 
-// Defaults marks the settings that nobody chose. A node never fails because a peer contradicts one of them: it waits until the
-// others have a cluster, and joins that. It does not adopt their values, so it bootstraps only with nodes that agree.
+// Defaults marks the settings that have default values, rather than values chosen by a user. A node never fails because a peer
+// contradicts such a setting. It waits until the other nodes have created a cluster, and joins that cluster. It does not adopt
+// their values for a proposal, so it bootstraps only with nodes that agree.
 type Defaults struct {
 	Expect      bool
 	Shards      bool
 	Replication bool
 }
 
-// chosen returns t, with the values of other in place of the defaults.
+// chosen returns t, with each setting that is only a default replaced by its value in other.
 func (d Defaults) chosen(t, other Settings) *Settings {
 	if d.Expect {
 		t.Expect = other.Expect
@@ -95,7 +97,7 @@ func (d Defaults) chosen(t, other Settings) *Settings {
 	return &t
 }
 
-// differs returns how the settings of two fresh nodes contradict, or "".
+// differs describes a conflict between the settings of two nodes without a cluster, or returns "" if there is none.
 func (t *Settings) differs(o *Settings) string {
 	switch {
 	case t.Name != o.Name:
@@ -110,7 +112,7 @@ func (t *Settings) differs(o *Settings) string {
 	return ""
 }
 
-// proposal is a set of nodes that could found a cluster. It is never changed.
+// proposal names a set of nodes that could bootstrap a cluster. It is immutable.
 type proposal struct {
 	ballot    uint64
 	settings  Settings
@@ -125,9 +127,10 @@ func (p *proposal) withID() *proposal {
 	return p
 }
 
+// cluster returns the ID of the cluster that the proposal would create.
 func (p *proposal) cluster() string { return hex.EncodeToString(p.id[:idDigits/2]) }
 
-// same reports whether both are one proposal; nil is none.
+// same reports whether p and o are the same proposal. It returns false if either is nil.
 func (p *proposal) same(o *proposal) bool { return p != nil && o != nil && p.id == o.id }
 
 func (p *proposal) acceptors() []Peer { return slices.Concat(p.founders, p.witnesses) }

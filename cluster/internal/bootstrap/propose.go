@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// step returns what this node should promise next. If that differs from what it
-// has promised, changed is true: save it, commit it, and step again.
+// step returns the durable state that this node should move to next. If changed is true, the caller must save that state,
+// pass it to commit, and call step again.
 func (c *core) step() (next durable, changed bool) {
 	next = c.durable
 	switch accepted := c.durable.accepted; {
@@ -23,7 +23,7 @@ func (c *core) step() (next durable, changed bool) {
 	}
 	accept, minBallot := c.acceptable()
 	if cluster, err := c.foundCluster(); cluster != nil || err != nil || c.joining {
-		// There is a cluster: no node may wait for this one to found another.
+		// A cluster already exists. Reject the proposal, so that no node waits for this one to bootstrap another.
 		if accept != nil {
 			minBallot = max(minBallot, accept.ballot+1)
 		}
@@ -38,13 +38,13 @@ func (c *core) step() (next durable, changed bool) {
 	return next, accept != nil || minBallot != c.durable.minBallot
 }
 
-// unanimous reports whether each acceptor is known to have accepted what is accepted.
+// unanimous reports whether every acceptor is known to have accepted the proposal that this node has accepted.
 func (c *core) unanimous() bool {
 	return !slices.ContainsFunc(c.durable.accepted.acceptors(), func(p Peer) bool { return !c.acks[p.key()] })
 }
 
-// acceptable returns the best proposal of the other nodes that this one can accept, nil if
-// there is none, and the minBallot that rejects those that it never could.
+// acceptable returns the best proposal from other nodes that this node can accept, or nil. It also returns a minBallot high
+// enough to reject the proposals that this node can never accept.
 func (c *core) acceptable() (best *proposal, minBallot uint64) {
 	minBallot = c.durable.minBallot
 	for _, m := range c.latest {
@@ -75,6 +75,7 @@ func (c *core) rejected(p *proposal) bool {
 	})
 }
 
+// when says whether a node can accept a proposal.
 type when int
 
 const (
@@ -99,8 +100,8 @@ func (c *core) eligible(p *proposal) when {
 	return now
 }
 
-// reachable returns this node and all fresh ones that answer now, by what they
-// last said. It is nil if two of them have one id.
+// reachable returns the latest message of this node and of every responding node that belongs to no cluster.
+// It returns nil if two of them have the same node ID.
 func (c *core) reachable() map[nodeKey]*message {
 	found := map[nodeKey]*message{c.self.key(): c.message("")}
 	ids := map[string]nodeKey{c.self.Node: c.self.key()}
@@ -154,8 +155,8 @@ func (c *core) newProposal() *proposal {
 
 func comparePeers(a, b Peer) int { return a.key().compare(b.key()) }
 
-// closure returns the nodes and all that their peer lists lead to, nil if one of
-// those is not reachable or has unresolved peers itself.
+// closure returns the nodes in from, and all nodes that their peer lists lead to, transitively. It returns nil if any of these
+// nodes is unreachable or has unresolved peers.
 func closure(reachable map[nodeKey]*message, from []Peer) []Peer {
 	found := slices.Clone(from)
 	seen := map[nodeKey]bool{}

@@ -9,7 +9,7 @@ import (
 // longWait is how long nodes that are started together may take to appear.
 const longWait = time.Minute
 
-// WaitLevel returns the level at which a node logs that it has waited so long for others.
+// WaitLevel returns the log level for a message that a node is still waiting for others, given how long it has waited.
 func WaitLevel(waited time.Duration) slog.Level {
 	if waited >= longWait {
 		return slog.LevelError
@@ -17,7 +17,8 @@ func WaitLevel(waited time.Duration) slog.Level {
 	return slog.LevelWarn
 }
 
-// logWaiting logs what the node waits for. Nodes that have only just met get the time to agree before that is an error.
+// logWaiting logs what the node is waiting for. It logs an error about the settings only if the node was also stuck at the
+// previous call, since nodes that have just met need time to agree.
 func (b *Bootstrapper) logWaiting(ctx context.Context, waited time.Duration, wasStuck bool) (stuck bool) {
 	b.mu.Lock()
 	waiting := b.core.waiting()
@@ -32,7 +33,7 @@ func (b *Bootstrapper) logWaiting(ctx context.Context, waited time.Duration, was
 	return stuck
 }
 
-// stuck reports whether the settings keep this node from a cluster, rather than a node that is missing.
+// stuck reports whether the bootstrap is blocked by the nodes' settings, rather than by a missing node.
 func (c *core) stuck() bool {
 	if c.durable.accepted != nil {
 		return false
@@ -54,10 +55,10 @@ func (c *core) stuck() bool {
 	anyExpects := false
 	for _, m := range c.reachable() {
 		if len(m.unresolved) > 0 {
-			return false // that node reports what it waits for
+			return false // that node is waiting for a peer, and logs so itself
 		}
 		anyExpects = anyExpects || m.settings.Expect > 0
 	}
-	// An Expect that somebody chose may count nodes that no list names. An inferred one counts the list.
+	// An explicit Expect may count nodes that are in no peer list and have yet to appear. An inferred one counts only listed nodes.
 	return !anyExpects || c.defaults.Expect
 }

@@ -15,7 +15,7 @@ type batch struct {
 
 func (s *State) change() *batch { return &batch{state: s} }
 
-// put writes a record, on the condition that it is as the State has it.
+// put writes a record, on the condition that it has not changed since the batch's State.
 func (b *batch) put(key base.Key, value []byte) *batch {
 	return b.add(base.Write{Kind: base.WritePut, Key: key, Value: value})
 }
@@ -33,13 +33,13 @@ func (b *batch) add(w base.Write) *batch {
 	return b
 }
 
-// done returns the writes, the epoch with them.
+// done adds the write that advances the epoch, and returns all writes.
 func (b *batch) done() []base.Write {
 	return b.put(epochKey(), []byte{recordVersion}).writes
 }
 
-// preview returns the State that the writes will lead to, but for its versions.
-// What Build would refuse is refused here, before it is written.
+// preview returns the State that the writes would produce, with placeholder versions. It thus rejects a change that Build would
+// refuse, before the change is written.
 func (s *State) preview(writes []base.Write) (*State, error) {
 	next, err := s.after(writes, s.Epoch()+1)
 	if err != nil {
@@ -48,7 +48,7 @@ func (s *State) preview(writes []base.Write) (*State, error) {
 	return next, nil
 }
 
-// after returns the State that the writes lead to, which were applied with a version.
+// after returns the State that results from applying the writes at the given version.
 func (s *State) after(writes []base.Write, version base.Version) (*State, error) {
 	items := make(map[base.Key]base.Item, len(s.items)+len(writes))
 	for _, item := range s.items {

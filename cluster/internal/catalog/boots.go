@@ -9,12 +9,14 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// Boots are numbers that a data directory has given itself, in rising order: the newest one
-// that the catalog is known to have, then all that were tried since and may be there too. A
-// directory takes a new number, and saves it, before it registers it.
+// Boots lists boot numbers of a data directory, in increasing order. A directory takes a new boot number at each start and
+// periodically, saves it locally, and then registers it in the catalog. An outdated copy of the directory does not know the
+// latest registered number, and is detected that way.
+//
+// The first element is the newest number that is known to be registered. The others were taken later, and may be registered too.
 type Boots []uint64
 
-// knows reports whether a number is one of this directory's, or older than all.
+// knows reports whether boot is in b, or is older than all numbers in b.
 func (b Boots) knows(boot uint64) bool {
 	return len(b) > 0 && boot <= b[0] || slices.Contains(b, boot)
 }
@@ -22,18 +24,18 @@ func (b Boots) knows(boot uint64) bool {
 // Boot returns the newest number that was registered for a directory; 0 if none was.
 func (s *State) Boot(directory string) uint64 { return s.boots[directory] }
 
-// Behind reports whether a number was registered for a directory that the directory does
-// not know: it is an older copy of that, or another process runs on a copy.
+// Behind reports whether the catalog has a boot number for directory that is unknown to boots. That means that the directory is
+// an outdated copy, or that another process is running on a copy of it.
 func (s *State) Behind(directory string, boots Boots) bool {
 	boot := s.Boot(directory)
 	return boot != 0 && !boots.knows(boot)
 }
 
-// RegisterBoot records the newest number of the directory of a member. The numbers of
-// directories that are no member's any more go with it.
+// RegisterBoot records the newest boot number of a member's directory. The same change deletes the numbers of directories that
+// belong to no member.
 //
-// The error wraps base.ErrInUse if the directory is behind, base.ErrNotFound if the node is unknown,
-// and base.ErrInvalid if it was removed or has another directory.
+// The error wraps base.ErrInUse if the directory is outdated (see Behind), base.ErrNotFound if the node is unknown, and
+// base.ErrInvalid if the node was removed or has another directory.
 func (s *State) RegisterBoot(node, directory string, boots Boots) ([]base.Write, error) {
 	have, err := s.member(node)
 	switch {
@@ -62,7 +64,7 @@ func (s *State) RegisterBoot(node, directory string, boots Boots) ([]base.Write,
 	return b.done(), nil
 }
 
-// maxRemovedBoots keeps a batch far below the limit of writes. The next one removes the rest.
+// maxRemovedBoots bounds the deletions of one RegisterBoot, to stay far below the batch limit. Later calls delete the rest.
 const maxRemovedBoots = 100
 
 func bootKey(directory string) base.Key { return base.K(bootPrimary, directory) }

@@ -20,7 +20,7 @@ type Cache struct {
 	changed chan struct{} // closed and replaced by each update
 }
 
-// NewCache returns a cache with the State of a cluster that has not been founded.
+// NewCache returns a cache with the empty State of a cluster that has not been bootstrapped.
 func NewCache() *Cache {
 	c := &Cache{changed: make(chan struct{})}
 	c.state.Store(&State{})
@@ -30,8 +30,8 @@ func NewCache() *Cache {
 // State returns the newest State, never nil.
 func (c *Cache) State() *State { return c.state.Load() }
 
-// Update takes a State if it is newer and reports whether it did. One of
-// another cluster is never taken, nor one that Forgets.
+// Update stores s if it is newer than the cached State, and reports whether it did. It never stores a State of another cluster,
+// or one for which Forgets is true.
 func (c *Cache) Update(s *State) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,9 +48,10 @@ func (c *Cache) Update(s *State) bool {
 	return true
 }
 
-// Forgets reports whether a State with a later epoch lacks the record of Self. A node has a record from its founding or its join on, also after
-// a removal, so such a State is from before that time, or from a node that has gone on alone with an older copy of its directory.
-// The exception is a transient node, if the cluster has forgotten any since it was last listed.
+// Forgets reports whether s has a later epoch than the cached State, but wrongly lacks the record of Self. A node keeps its record
+// from its bootstrap or join on, even after a removal. Such a State therefore predates the node's join, or comes from a node
+// that has continued alone on an outdated copy of its directory.
+// A missing record is legitimate for a transient node, if the cluster has forgotten any nodes since it last listed Self.
 func (c *Cache) Forgets(s *State) bool {
 	have := c.State()
 	if _, listed := s.Node(c.Self); listed || c.Self == "" || !s.Founded() || s.Epoch() <= have.Epoch() {
@@ -62,8 +63,8 @@ func (c *Cache) Forgets(s *State) bool {
 	return !transient || uint64(s.versions[forgottenKey()]) <= c.listedAt.Load()
 }
 
-// Changed returns a channel that is closed by the next update. A caller that
-// takes it before State misses nothing; several updates may show as one.
+// Changed returns a channel that the next update closes. A caller that calls Changed before State misses no update, although
+// several updates may appear as one.
 func (c *Cache) Changed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// recordVersion is the first byte of each value,
+	// recordVersion is the first byte of each record, except in the cases below.
 	recordVersion = 1
-	// groupRecordVersion that of a group of several shards, or of one that does not serve.
+	// groupRecordVersion is used for a group that has several shards, or is not serving.
 	groupRecordVersion = 2
-	// rejoinedRecordVersion is that of a node with WasRemoved, which only a cluster of SettlingFormat has.
+	// rejoinedRecordVersion is used for a node with WasRemoved set. It requires base.Format010.
 	rejoinedRecordVersion = 2
-	// kindRecordVersion is that of a node that is not Durable, which only a cluster of base.Format060 has.
+	// kindRecordVersion is used for a node that is not Durable. It requires base.Format060.
 	kindRecordVersion = 3
-	// declaredRecordVersion is that of a node with Protections, which only a cluster of base.Format070 has.
+	// declaredRecordVersion is used for a node with declared Protections. It requires base.Format070.
 	declaredRecordVersion = 4
 )
 
@@ -74,7 +74,7 @@ func decodeNode(buf []byte) (NodeRecord, error) {
 			}
 		case rejoinedRecordVersion:
 			if wasRemoved = readTime(r); wasRemoved.IsZero() {
-				r.Fail("a node that was never removed in format %d", rejoinedRecordVersion) // each record has one form
+				r.Fail("a node that was never removed in format %d", rejoinedRecordVersion) // each record has exactly one valid encoding
 			}
 		}
 		return NodeRecord{
@@ -104,7 +104,7 @@ func decodeGroup(buf []byte) (GroupRecord, error) {
 		}
 		s.Group, s.Next = readGroupID(r), r.Uvarint()
 		if _, single := s.Group.Single(); single && s.State == GroupServing && buf[0] == groupRecordVersion {
-			r.Fail("a group of one shard in format %d", groupRecordVersion) // each record has one form
+			r.Fail("a group of one shard in format %d", groupRecordVersion) // each record has exactly one valid encoding
 		}
 		s.Founders = wire.ReadList(r, MaxReplicas, 3+directoryDigits, readReplica)
 		s.Replicas = wire.ReadList(r, MaxReplicas, 3+directoryDigits, readReplica)
@@ -134,7 +134,8 @@ func readVersion(r *wire.Reader) base.Version {
 // readTime reads microseconds since the Unix epoch; 0 is the zero Time.
 func readTime(r *wire.Reader) time.Time { return readVersion(r).Time() }
 
-// decode reads a value of a known version: all of it, and it must say nothing impossible.
+// decode decodes a record whose version is at most known. read must consume the whole value. fault validates the result, and
+// returns a description of what is wrong, or "". what names the record in errors.
 func decode[T any](what string, buf []byte, known byte, fault func(*T) string, read func(*wire.Reader) T) (v T, err error) {
 	r, err := open(what, buf, known)
 	if err != nil {
@@ -150,7 +151,7 @@ func decode[T any](what string, buf []byte, known byte, fault func(*T) string, r
 	return v, nil
 }
 
-// open returns a reader behind the version of a value, which is known at most.
+// open checks that a record's version byte is at most known, and returns a reader that is positioned after it.
 func open(what string, buf []byte, known byte) (*wire.Reader, error) {
 	r := wire.NewReader(buf)
 	switch v := r.Byte(); {

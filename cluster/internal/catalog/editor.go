@@ -10,22 +10,21 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// KV is the catalog shard.
+// KV reads and writes the catalog shard.
 type KV interface {
-	// ReadCatalog returns all items, as they are at some moment after the call.
+	// ReadCatalog returns all items, as of one moment during the call.
 	ReadCatalog(ctx context.Context) ([]base.Item, error)
-	// WriteCatalog applies the writes, all or none, if every condition holds;
-	// else the error wraps base.ErrVersionMismatch. There is a result for each write.
+	// WriteCatalog applies the writes atomically if all their conditions hold, and returns one result per write.
+	// Otherwise the error wraps base.ErrVersionMismatch.
 	WriteCatalog(ctx context.Context, writes []base.Write) ([]base.Result, error)
 }
 
-// The back-off after a conflict with another editor is a random part of a limit that doubles from
-// firstPause to lastPause.
+// After a conflict with another editor, Edit backs off for a random fraction of a limit that doubles from firstPause to lastPause.
 const (
 	firstPause = 5 * time.Millisecond
 	lastPause  = 500 * time.Millisecond
-	// maxEdits bounds the attempts. With each conflict another editor succeeds, so only a fault
-	// elsewhere can use them up.
+	// maxEdits bounds the attempts of one Edit. Each conflict means that another editor succeeded, so only a bug elsewhere
+	// can exhaust them.
 	maxEdits = 100
 )
 
@@ -35,18 +34,15 @@ type Editor struct {
 	Cache *Cache // updated with each State that is read or written; may be nil
 }
 
-// Edit runs fn on the present State and applies the writes it returns, again
-// and again until no other change comes between. It returns the State that has
-// the change; with no writes, the State that needs none. fn returns the
-// writes of one transition, and none for what is done already: after an unknown
-// outcome Edit reads and runs it again.
+// Edit runs fn on the current State and applies the writes that it returns. It retries if another change interferes, and returns
+// the resulting State. fn must return the writes of one transition, and none if the change has already been made, because Edit
+// also runs it again after a write with an unknown outcome.
 //
-// The error is that of fn or of the KV. It wraps base.ErrConflict if others came
-// between too often and base.ErrUnavailable if ctx ended; in both cases nothing was
-// applied. It wraps base.ErrIndeterminate if a write was sent and its outcome could not be
-// read.
+// Edit passes on the errors of fn and of the KV. The error wraps base.ErrConflict after too many conflicts, and
+// base.ErrUnavailable if ctx is done. In both cases nothing was applied. It wraps base.ErrIndeterminate if a write was sent
+// and its outcome could not be determined.
 func (e *Editor) Edit(ctx context.Context, fn func(*State) ([]base.Write, error)) (*State, error) {
-	var unknown error // the outcome of the last write is not known
+	var unknown error // the error of an earlier write whose outcome is unknown, or nil
 	for try := range maxEdits {
 		if try > 0 {
 			if err := pause(ctx, try); err != nil {
@@ -59,7 +55,7 @@ func (e *Editor) Edit(ctx context.Context, fn func(*State) ([]base.Write, error)
 		}
 		writes, err := fn(s)
 		if errors.Is(err, base.ErrPermission) || errors.Is(err, base.ErrUnauthenticated) {
-			return nil, indeterminate(unknown, err) // the change that ended the right may have overwritten the write too
+			return nil, indeterminate(unknown, err) // the change that revoked the permission may also hide the earlier write
 		}
 		if err != nil || len(writes) == 0 {
 			return s, err
@@ -72,7 +68,7 @@ func (e *Editor) Edit(ctx context.Context, fn func(*State) ([]base.Write, error)
 		case err == nil:
 			return next, nil
 		case errors.Is(err, base.ErrIndeterminate):
-			unknown = err // and stays so, until a read that succeeds has shown the outcome
+			unknown = err // the next successful read shows the outcome
 		case errors.Is(err, base.ErrVersionMismatch):
 		default:
 			return nil, indeterminate(unknown, err)
@@ -81,7 +77,7 @@ func (e *Editor) Edit(ctx context.Context, fn func(*State) ([]base.Write, error)
 	return nil, indeterminate(unknown, fmt.Errorf("%w: the catalog was changed concurrently %d times in a row", base.ErrConflict, maxEdits))
 }
 
-// indeterminate returns err, unless the outcome of a write before it is unknown.
+// indeterminate returns err if unknown is nil. Otherwise an earlier write may have been applied, so it wraps unknown instead.
 func indeterminate(unknown, err error) error {
 	if unknown == nil {
 		return err
@@ -102,10 +98,10 @@ func (e *Editor) write(ctx context.Context, s *State, writes []base.Write) (*Sta
 	if err != nil {
 		return nil, err
 	}
-	return e.publish(s.after(writes, results[len(results)-1].Version)) // that of the epoch, and of all that was put
+	return e.publish(s.after(writes, results[len(results)-1].Version)) // all writes of a batch get the same version
 }
 
-// publish puts a State into the cache, unless it could not be built.
+// publish stores s in the cache if err is nil, and returns both arguments.
 func (e *Editor) publish(s *State, err error) (*State, error) {
 	if err == nil && e.Cache != nil {
 		e.Cache.Update(s)

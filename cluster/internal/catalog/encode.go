@@ -11,11 +11,10 @@ const (
 	stateVersion = 1
 	sumBytes     = 8
 
-	// MaxStateBytes bounds an encoded State: 1,025 shards with sixteen founders
-	// and sixteen replicas each, and 8,192 nodes with sixteen past directories,
-	// all names as long as they may be, have less.
+	// MaxStateBytes bounds an encoded State. It is enough for 1,025 groups with 16 founders and 16 replicas each, and for
+	// 8,192 nodes with 16 past directories each, with all names at their maximum length.
 	MaxStateBytes = 24 << 20
-	// maxItems leaves room for records of others.
+	// maxItems bounds the items of a State. It leaves room for the records of other packages, such as roles and tokens.
 	maxItems = 64 << 10
 )
 

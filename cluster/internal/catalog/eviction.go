@@ -11,20 +11,20 @@ const evictionPrimary = "eviction"
 
 func evictionKey() base.Key { return base.K(evictionPrimary, "") }
 
-// EncodeEviction returns the record of valid eviction rules. An empty prefix stands for All.
+// EncodeEviction encodes eviction rules, which must be valid, as a record. An empty prefix stands for EvictionRule.All.
 func EncodeEviction(rules []base.EvictionRule) []byte {
 	return wire.AppendList([]byte{recordVersion}, rules, func(buf []byte, r base.EvictionRule) []byte {
 		return wire.AppendUvarint(wire.AppendString(buf, r.Prefix), uint64(r.MaxBytes))
 	})
 }
 
-// EncodeOnlyEviction returns the encoding of a State that has nothing but valid eviction rules.
+// EncodeOnlyEviction encodes a State that contains only the given eviction rules, which must be valid.
 func EncodeOnlyEviction(rules []base.EvictionRule) []byte {
 	s := State{items: []base.Item{{Key: evictionKey(), Value: EncodeEviction(rules), Version: 1}}}
 	return s.Encode()
 }
 
-// FirstEviction returns the write that gives a new cluster valid eviction rules, for State.Found.
+// FirstEviction returns the write that gives a new cluster its eviction rules, for State.Found. The rules must be valid.
 func FirstEviction(rules []base.EvictionRule) base.Write {
 	return base.Write{Kind: base.WritePut, Key: evictionKey(), Value: EncodeEviction(rules)}
 }

@@ -7,17 +7,15 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Found returns the first records of a cluster: its settings, the nodes that
-// found it, and for each group of the placement the nodes that get its first
-// replicas, in the order of FirstReplicas. Groups from FirstGroup on share the
-// shards as Partition says; else each shard has its own. They get them with a
-// first regrouping.
+// Found returns the writes that create the initial catalog of a cluster: its settings, its founding nodes, and its groups.
+// placement lists the nodes of each group's initial replicas, in the order of FirstReplicas. The groups with IDs from
+// base.FirstGroup on divide the shards evenly, and take them over through an initial regrouping. A group with a lower ID
+// holds the single shard with the same number.
 //
-// policy has the roles and tokens that the cluster begins with.
+// policy holds the writes of the initial roles, tokens and eviction rules.
 //
-// All founders may try: once the same cluster is founded, there is nothing to
-// write. The error wraps base.ErrInvalid if another cluster is, or the placement
-// is not on the nodes. Editor.Edit refuses records that are not valid.
+// Every founder may call Found, which returns no writes if the same cluster already exists. The error wraps base.ErrInvalid if
+// the catalog belongs to another cluster, or if placement names an unknown node. Editor.Edit rejects invalid records.
 func (s *State) Found(settings Settings, nodes []NodeRecord, placement map[base.GroupID][]string, policy ...base.Write) ([]base.Write, error) {
 	if s.Founded() {
 		if s.settings.ClusterID == settings.ClusterID {
@@ -64,7 +62,7 @@ func (s *State) Found(settings Settings, nodes []NodeRecord, placement map[base.
 	return b.done(), nil
 }
 
-// newGroup returns the record of a group that is founded on these nodes. The ids of its replicas are above a number.
+// newGroup returns the record of a new group with one initial replica on each of the nodes. Replica IDs start at above+1.
 func newGroup(id base.GroupID, shards []base.ShardID, on []NodeRecord, above uint64) GroupRecord {
 	first := FirstReplicas(on)
 	for i := range first {

@@ -23,6 +23,7 @@ func decodeLeaderZones(buf []byte) ([]string, error) {
 	})
 }
 
+// faultOfLeaderZones describes what is invalid about a list of leader zones, or returns "" if it is valid.
 func faultOfLeaderZones(zones *[]string) string {
 	if len(*zones) > MaxNodes {
 		return fmt.Sprintf("%d leader zones, the maximum is %d", len(*zones), MaxNodes)
@@ -41,7 +42,7 @@ func faultOfLeaderZones(zones *[]string) string {
 // LeaderZones returns the zones that should lead, most preferred first.
 func (s *State) LeaderZones() []string { return s.leaderZones }
 
-// ZoneRank returns the index of a node's zone in LeaderZones, or their number if it is not listed.
+// ZoneRank returns the index of a node's zone in LeaderZones, or len(LeaderZones) if the zone is not listed.
 func (s *State) ZoneRank(node string) int {
 	record, _ := s.Node(node)
 	if rank := slices.Index(s.leaderZones, record.Zone); rank >= 0 {

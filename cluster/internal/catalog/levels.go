@@ -14,18 +14,18 @@ type requirement int
 const (
 	requireAudit      requirement = iota // 0 = none, 1 = a strict log, 2 = with writes, 3 = with reads too
 	requireEncryption                    // 0 or 1
-	requireRetention                     // of request IDs, in microseconds
-	requireRequests                      // per shard
+	requireRetention                     // how long request IDs are kept, in microseconds
+	requireRequests                      // how many request IDs are kept per shard
 	limitValueBytes
 	limitBatchOps
 	limitBatchBytes
 	requirementCount
 )
 
-// levels are base.Requirements as numbers, so that one rule can serve several of them. 0 requires nothing.
+// levels represents base.Requirements as numbers, so that one rule can handle several requirements. 0 requires nothing.
 type levels [requirementCount]int64
 
-// highestLevels bounds each level.
+// highestLevels returns the maximum of each level.
 func highestLevels() levels {
 	return levels{
 		requireAudit: 3, requireEncryption: 1, requireRetention: base.MaxRequestRetention.Microseconds(), requireRequests: base.NoRequestLimit,
@@ -111,7 +111,7 @@ func readLevels(r *wire.Reader) (l levels) {
 // Protections are what a node declares about its options. The zero value means that the node has declared nothing yet.
 type Protections struct {
 	declared bool
-	auditLog bool // it has one, strict or not
+	auditLog bool // the node has an audit log, strict or not
 	levels   levels
 }
 
@@ -128,7 +128,7 @@ func Declare(options base.Requirements, auditLog bool) Protections {
 // Declared reports whether p is the result of Declare.
 func (p *Protections) Declared() bool { return p.declared }
 
-// Append appends a byte that says whether the node has an audit log, and the levels. REQUIRES: p is declared.
+// Append appends a byte that says whether the node has an audit log, and then the levels. p must be declared.
 func (p *Protections) Append(buf []byte) []byte {
 	return p.levels.append(append(buf, byte(countTrue(p.auditLog))))
 }

@@ -8,35 +8,32 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Joining is a node that asks to become a member, or a member that has started
-// again.
+// Joining describes a node that asks to join the cluster, or a member that has restarted.
 type Joining struct {
 	ID        string
 	Directory string
 	Addr      string
 	Zone      string
-	Kind      NodeKind // that it asks for, see KindFor
-	// Protections are those that it declares, see ProtectionsFor.
+	Kind      NodeKind // the requested kind; see KindFor
+	// Protections are the protections that the node declares; see ProtectionsFor.
 	Protections Protections
 	// PreviousAlive says that the directory which the cluster knows for this id is
 	// in use by a running process.
 	PreviousAlive bool
 }
 
-// Join makes the node a member, or brings the record of one up to date: its
-// address, its zone, its directory if the disk was wiped. With a new directory
-// the replicas that the node had are lost (see Lost). A draining node that comes
-// back keeps draining. Whether the node is of this cluster and has its shard
-// count is for the caller to check.
+// Join adds a node to the cluster, or updates its record: its address, zone, kind and protections, and its directory if the disk
+// was wiped. With a new directory, the node's previous replicas are lost (see Lost). A draining node that restarts keeps
+// draining. The caller must check that the node belongs to this cluster and has the same shard count.
 //
 // The error wraps base.ErrInvalid if
 //   - the record would not be valid,
-//   - another process uses the id from another directory and is alive,
+//   - a running process uses the same node ID with another directory,
 //   - the directory belongs to another node,
 //   - the directory is one that this node was removed with or had before,
 //   - a node without replicas asks for the id of a member,
 //   - a node that is not listed with its directory lacks a required protection,
-//   - there are MaxNodes participants, or MaxReplicaless of its kind,
+//   - the cluster has reached MaxNodes, or MaxReplicaless for a node without replicas,
 //
 // and base.ErrUnavailable if there is no cluster yet.
 func (s *State) Join(j Joining, now time.Time) ([]base.Write, error) {
@@ -65,7 +62,7 @@ func (s *State) Join(j Joining, now time.Time) ([]base.Write, error) {
 		have.Addr, have.Zone, have.Kind, have.Protections = j.Addr, j.Zone, next.Kind, next.Protections
 		return s.change().register(have).done(), nil
 	case have.Participates():
-		next.Joined = have.Joined // but not State: there is nothing left to drain
+		next.Joined = have.Joined // State is reset to Active, since a new directory has nothing to drain
 	case len(s.Participants()) >= MaxNodes:
 		return nil, invalid("the cluster has reached the limit of %d nodes", MaxNodes)
 	case replicaless && len(s.Replicaless()) >= MaxReplicaless:
@@ -78,7 +75,7 @@ func (s *State) Join(j Joining, now time.Time) ([]base.Write, error) {
 		past := append(slices.Clone(have.Past), have.Directory)
 		next.Past = past[max(0, len(past)-MaxPast):]
 	}
-	if s.settings.Format >= base.Format010 { // else some members could not read it
+	if s.settings.Format >= base.Format010 { // with an older format, some members could not read the field
 		next.WasRemoved = have.LastRemoval()
 	}
 	if replicaless {
@@ -92,7 +89,7 @@ func DescribeReplacedPeer(node string) string {
 	return fmt.Sprintf("another process has since joined as node %q; give each process its own id, and restart this one", node)
 }
 
-// checkDirectoryFree checks that the directory may be that of the node.
+// checkDirectoryFree returns an error if the joining node may not use its directory, or its node ID is in use by another process.
 func (s *State) checkDirectoryFree(j Joining) error {
 	for i := range s.nodes {
 		n := &s.nodes[i]
@@ -115,13 +112,13 @@ func (s *State) checkDirectoryFree(j Joining) error {
 	return nil
 }
 
-// SetState has a member give away its replicas, or makes it active again. ForcedDrain also forces a drain
-// that has begun, and Draining leaves it forced. The error wraps base.ErrNotFound if the node is unknown,
-// and base.ErrInvalid if it was removed or no other node is active, which could take the replicas.
+// SetState starts or cancels the drain of a member. ForcedDrain also applies to a drain in progress, and a later Draining leaves
+// it forced. The error wraps base.ErrNotFound if the node is unknown. It wraps base.ErrInvalid if the node was removed, or if
+// no other active node could take its replicas.
 func (s *State) SetState(node string, to NodeState, now time.Time) ([]base.Write, error) {
 	have, err := s.member(node)
 	switch {
-	case have.Participates() && !have.Member(): // it has nothing to drain
+	case have.Participates() && !have.Member(): // a node without replicas has nothing to drain
 		return nil, nil
 	case err != nil || have.State == to || to == Draining && have.State == ForcedDrain:
 		return nil, err
@@ -132,21 +129,19 @@ func (s *State) SetState(node string, to NodeState, now time.Time) ([]base.Write
 	return s.change().node(have).done(), nil
 }
 
-// Removal says what is known when a node is removed.
+// Removal holds what the caller of Remove knows about the state of the nodes.
 type Removal struct {
-	// Dead says that the node does not run and what it holds may be given up.
+	// Dead means that the node is not running, and that its replicas may be given up.
 	Dead bool
-	// Alive reports whether another node runs. nil takes all members for alive.
+	// Alive reports whether another node is running. If it is nil, all members count as running.
 	Alive func(node string) bool
 	Now   time.Time
 }
 
-// Remove ends the membership of a node. What is left on a dead one is lost from
-// then on. Removing a removed node changes nothing. The error wraps
-// base.ErrNotFound if the node is unknown, and base.ErrInvalid, with the reason, if
-//   - it holds replicas and is not known to be dead,
-//   - a shard would be left without a majority of its recorded replicas on nodes
-//     that are alive; giving up the node would give up the shard,
+// Remove ends the membership of a node. Any replicas that a dead node still holds are lost from then on. Removing a removed node
+// changes nothing. The error wraps base.ErrNotFound if the node is unknown, and base.ErrInvalid if
+//   - the node holds replicas and is not known to be dead,
+//   - a group would be left without a majority of its recorded replicas on running nodes,
 //   - no active node would be left.
 func (s *State) Remove(node string, r Removal) ([]base.Write, error) {
 	have, ok := s.Node(node)
@@ -181,7 +176,7 @@ func (s *State) Remove(node string, r Removal) ([]base.Write, error) {
 	return b.done(), nil
 }
 
-// checkMajorityWithout checks that a shard has a majority without what is on the node.
+// checkMajorityWithout returns an error if a group would have no quorum without its replica on node.
 func (s *State) checkMajorityWithout(shard base.GroupID, node string, alive func(string) bool) error {
 	r, _ := s.Group(shard)
 	left := 0
@@ -197,8 +192,8 @@ func (s *State) checkMajorityWithout(shard base.GroupID, node string, alive func
 	return nil
 }
 
-// oldestRemoved returns the removed node that has to be forgotten before one
-// more can be remembered. One that a replica still names is kept.
+// oldestRemoved returns the removed node whose record is deleted next to stay within MaxRemoved. It skips nodes that still have
+// replicas in the catalog.
 func (s *State) oldestRemoved() (oldest string, ok bool) {
 	var since time.Time
 	for i := range s.nodes {

@@ -10,17 +10,17 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// Options are options of the cluster that Settings do not have. Versions that do not know the record use their own.
+// Options holds the cluster-wide options that are not part of Settings. Releases that do not know this record use their own values.
 type Options struct {
 	// DeadNodeGrace is the time after which the replicas of a silent node are replaced; 0 = not known yet.
 	DeadNodeGrace time.Duration
-	// Decided: an operator has set DeadNodeGrace. Else it is the option of the node that leads the catalog.
+	// Decided means that an operator has set DeadNodeGrace. Otherwise the value comes from the options of the catalog's leader.
 	Decided bool
 }
 
 const optionsPrimary = "options"
 
-// Options.DeadNodeGrace is between these: a busy node may be silent for a moment.
+// The valid range of Options.DeadNodeGrace. It has a minimum because a busy node may be silent for a moment.
 const (
 	minGrace = time.Second
 	maxGrace = 30 * 24 * time.Hour
@@ -54,8 +54,8 @@ func (s *State) OfferGrace(grace time.Duration) ([]base.Write, error) {
 	return s.change().put(optionsKey(), encodeOptions(&Options{DeadNodeGrace: grace})).done(), nil
 }
 
-// Change records the settings that an operator has decided; 0 leaves one as it is. The error wraps base.ErrInvalid
-// for a value that cannot be.
+// Change records the settings that an operator has chosen. An argument of 0 leaves its setting unchanged.
+// The error wraps base.ErrInvalid for a value out of range.
 func (s *State) Change(replication int, grace time.Duration) ([]base.Write, error) {
 	if err := s.checkFounded(); err != nil {
 		return nil, err
@@ -82,7 +82,8 @@ func (s *State) Change(replication int, grace time.Duration) ([]base.Write, erro
 	return b.done(), nil
 }
 
-// Ignored says which options of a node the cluster does not follow; "" if it follows all that are set.
+// Ignored returns an alert message about the options that a node asked for, but in which the cluster's settings differ.
+// It returns "" if there are none. Zero fields of asked are not compared.
 func Ignored(asked, have base.ClusterSettings) string {
 	var wrong []string
 	if asked.ReplicationFactor != 0 && asked.ReplicationFactor != have.ReplicationFactor {
@@ -108,8 +109,8 @@ func (s *State) checkOnlyMembers(nodes []string) error {
 	return nil
 }
 
-// RaiseFormat records that all members know a format. nodes are those that have said so; the error wraps
-// base.ErrConflict if there are others by now.
+// RaiseFormat records that the cluster uses a newer format. nodes lists the nodes that have confirmed that they support it.
+// The error wraps base.ErrConflict if another node has joined since.
 func (s *State) RaiseFormat(format uint32, nodes []string) ([]base.Write, error) {
 	if err := s.checkFounded(); err != nil || s.settings.Format >= format {
 		return nil, err

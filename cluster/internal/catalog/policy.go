@@ -16,7 +16,7 @@ func (s *State) Policy() []base.Item {
 	return items
 }
 
-// ChangePolicy returns the writes of a change of roles and tokens.
+// ChangePolicy turns writes to roles and tokens into a catalog transition, by making them conditional and advancing the epoch.
 func (s *State) ChangePolicy(writes []base.Write) ([]base.Write, error) {
 	if err := s.checkFounded(); err != nil || len(writes) == 0 {
 		return nil, err
@@ -28,5 +28,5 @@ func (s *State) ChangePolicy(writes []base.Write) ([]base.Write, error) {
 	return b.done(), nil
 }
 
-// EpochRange has the one item whose version numbers the States.
+// EpochRange returns the key range of the epoch item, whose version identifies a State.
 func EpochRange() base.Range { return base.Primary(epochPrimary) }

@@ -13,9 +13,9 @@ import (
 // PolicyCache has the roles and tokens of the newest catalog that this node knows.
 type PolicyCache struct {
 	parsed    atomic.Pointer[ParsedPolicy]
-	confirmed atomic.Pointer[time.Time] // since when at least this node's catalog is the newest
+	confirmed atomic.Pointer[time.Time] // the latest time at which this node's catalog was known to be current
 	known     chan struct{}             // closed once confirmed is set
-	mu        sync.Mutex                // held while a State is parsed, so that one goroutine does
+	mu        sync.Mutex                // held while parsing, so that concurrent callers parse a State only once
 }
 
 // ParsedPolicy is the policy in a State of the catalog.
@@ -26,7 +26,7 @@ type ParsedPolicy struct {
 	Err    error
 }
 
-// Parse returns the policy of a State. It is parsed anew only if its records have changed.
+// Parse returns the policy of a State. It parses the roles and tokens again only if their records have changed.
 func (r *PolicyCache) Parse(state *State) *ParsedPolicy {
 	if p := r.parsed.Load(); p != nil && p.state == state {
 		return p
@@ -47,7 +47,7 @@ func (r *PolicyCache) Parse(state *State) *ParsedPolicy {
 	return next
 }
 
-// Confirm records that the catalog of this node was the newest at a time.
+// Confirm records that this node's catalog was current at the time began.
 func (r *PolicyCache) Confirm(began time.Time) {
 	for {
 		last := r.confirmed.Load()
@@ -79,5 +79,5 @@ func NewPolicyCache() *PolicyCache { return &PolicyCache{known: make(chan struct
 // Confirmed reports whether the catalog of this node was ever confirmed.
 func (r *PolicyCache) Confirmed() bool { return r.confirmed.Load() != nil }
 
-// Known is closed once the catalog of this node was confirmed for the first time.
+// Known returns a channel that is closed at the first call of Confirm.
 func (r *PolicyCache) Known() <-chan struct{} { return r.known }

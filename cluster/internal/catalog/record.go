@@ -13,22 +13,21 @@ import (
 // CatalogGroup is the group of the catalog.
 const CatalogGroup = base.CatalogGroup
 
-// The bounds of a catalog. They keep a whole State below MaxStateBytes and a
-// record far below what a value may have.
+// The limits of a catalog. They keep an encoded State below MaxStateBytes, and each record far below the maximum value size.
 const (
 	MaxIDBytes      = 128  // of a node id, which travels in every gossip message
 	MaxNameBytes    = 128  // of the cluster's name
-	MaxAddrBytes    = 300  // a DNS name has at most 253, and a port
-	MaxZoneBytes    = 64   // a label, not a description
-	MaxNodes        = 200  // that participate: a shard remembers the entries of 256 nodes that write to it
-	MaxRemoved      = 4096 // records of removed nodes; the oldest is deleted for one more
-	MaxReplicas     = 16   // of one shard: a replication factor of 7, and moves
-	MaxReplication  = 7    // more voters cost each write more than they protect
-	MaxPast         = 16   // directories that a node had before
-	directoryDigits = 32   // 16 random bytes in hexadecimal
+	MaxAddrBytes    = 300  // of an address: a DNS name of up to 253 bytes, and a port
+	MaxZoneBytes    = 64   // of a zone name
+	MaxNodes        = 200  // participants; a shard can deduplicate the entries of 256 proposing nodes
+	MaxRemoved      = 4096 // records of removed nodes; beyond that, the oldest is deleted
+	MaxReplicas     = 16   // of one group: enough for a replication factor of 7 during moves
+	MaxReplication  = 7    // more voters would slow every write for little extra safety
+	MaxPast         = 16   // previous directory IDs that a node's record keeps
+	directoryDigits = 32   // length of a directory or cluster ID: 16 random bytes in hexadecimal
 )
 
-// The primaries of the catalog's keys.
+// The primary parts of the catalog's keys.
 const (
 	clusterPrimary = "cluster"
 	epochPrimary   = "epoch"
@@ -37,26 +36,25 @@ const (
 	bootPrimary    = "boot"
 )
 
-// Settings are what all nodes of a cluster share. Only the replication factor
-// and, upwards, the format may change after the founding.
+// Settings are the basic settings of a cluster. After the bootstrap, only Replication and Format can change.
 type Settings struct {
-	ClusterID   string // 16 bytes in hexadecimal; two clusters never have the same
-	Name        string // what people call it; may be ""
-	Shards      int    // that hold data; never changes
-	Replication int    // how many replicas a shard should have
-	Format      uint32 // of what the nodes write to one another's disks; only rises
-	Founded     time.Time
+	ClusterID   string    // 16 bytes in hexadecimal; unique to the cluster
+	Name        string    // a name for people; may be ""
+	Shards      int       // the number of data shards; never changes
+	Replication int       // how many replicas a shard should have
+	Format      uint32    // the cluster format, which limits what nodes may store and send; only increases
+	Founded     time.Time // the time of the bootstrap
 }
 
-// NodeState is what a node is to the cluster.
+// NodeState is the membership state of a node.
 type NodeState uint8
 
 // The states of a node. Their numbers are part of the format.
 const (
 	Active      NodeState = 1 // holds replicas and may get more
-	Draining    NodeState = 2 // gives its replicas away, each once enough others work
-	Removed     NodeState = 3 // no member; kept so that it cannot come back unnoticed
-	ForcedDrain NodeState = 4 // gives its replicas away, also if too few are left: a forced drain
+	Draining    NodeState = 2 // gives up each replica once its group has enough healthy ones elsewhere
+	Removed     NodeState = 3 // not a member; the record is kept so that the node cannot return unnoticed
+	ForcedDrain NodeState = 4 // gives up its replicas even if too few are left
 )
 
 // String returns "active", "draining", "removed" or "draining by force".
@@ -78,7 +76,7 @@ type NodeRecord struct {
 	State      NodeState
 	Joined     time.Time
 	Changed    time.Time // the last change of State or Directory
-	Past       []string  // directories it had before, the oldest first
+	Past       []string  // previous directory IDs, oldest first
 	WasRemoved time.Time // the last removal before it joined again; zero if there was none
 	Kind       NodeKind
 
@@ -96,10 +94,11 @@ func (n *NodeRecord) LastRemoval() time.Time {
 // Participates reports whether the node belongs to the cluster, with or without replicas.
 func (n *NodeRecord) Participates() bool { return n.State == Active || n.Drains() }
 
-// Member reports whether the node belongs to the cluster and may hold replicas. Only members count for placement, quorums and verdicts.
+// Member reports whether the node belongs to the cluster and may hold replicas. Only members count for placement, quorums and
+// failure detection.
 func (n *NodeRecord) Member() bool { return n.Participates() && n.Kind != NoReplicas }
 
-// Drains reports whether the node gives its replicas away.
+// Drains reports whether the node is being drained, by force or not.
 func (n *NodeRecord) Drains() bool { return n.State == Draining || n.State == ForcedDrain }
 
 // Replica is one replica of a shard: its id in the raft group, the node, and the
@@ -116,21 +115,21 @@ type GroupState uint8
 // The states of a group. Their numbers are part of the format.
 const (
 	GroupServing GroupState = 0
-	GroupNew     GroupState = 1 // it gets them with the regrouping that is in progress
-	GroupEnded   GroupState = 2 // other groups have them now; it still answers for its last entries
+	GroupNew     GroupState = 1 // the group gets its shards from the regrouping in progress
+	GroupEnded   GroupState = 2 // a regrouping has moved its shards; it still serves the results of its last entries
 )
 
-// Format is Settings.Format of a cluster that has, or had, groups of several shards; 1 is that of all others.
+// Format is the minimum Settings.Format of a cluster that has ever had a group with several shards. Other clusters have format 1.
 const Format = 2
 
 // GroupRecord says which shards and which replicas a raft group has. Its slices must not be changed.
 type GroupRecord struct {
 	Group    base.GroupID
 	State    GroupState
-	Shards   []base.ShardID // of a group of several; all others have their own
-	Ended    time.Time      // see GroupEnded
+	Shards   []base.ShardID // empty for a single-shard group, whose ID is that of its shard
+	Ended    time.Time      // when the group entered the state GroupEnded
 	Next     uint64         // the next replica id; starts at 1 and only rises
-	Founders []Replica      // the members that the group was started with, for ever
+	Founders []Replica      // the initial replicas of the group; never changes
 	Replicas []Replica      // ordered by id
 }
 
@@ -166,9 +165,8 @@ func (r *GroupRecord) On(node string) (Replica, bool) {
 	return Replica{}, false
 }
 
-// FirstReplicas returns the replicas that a shard is founded with, on these
-// nodes in this order: the ids count from 1. The catalog's group has to run
-// before its record can be written.
+// FirstReplicas returns the initial replicas of a group on the given nodes, with IDs that count from 1 in the same order.
+// Founders also use it to start the catalog's group, which must run before its record can be written.
 func FirstReplicas(nodes []NodeRecord) []Replica {
 	replicas := make([]Replica, len(nodes))
 	for i, n := range nodes {
@@ -182,7 +180,7 @@ func epochKey() base.Key               { return base.K(epochPrimary, "") }
 func nodeKey(id string) base.Key       { return base.K(nodePrimary, id) }
 func groupKey(s base.GroupID) base.Key { return base.K(shardPrimary, fmt.Sprintf("%05d", s)) }
 
-// The checks below return what is wrong with a value, or "".
+// The fault functions below validate a value. They return a description of what is wrong, or "" if the value is valid.
 
 func faultOfHex(what, s string) string { return wire.FaultOfHex(what, s, directoryDigits) }
 
@@ -231,8 +229,7 @@ func (r *GroupRecord) fault() string {
 	return cmp.Or(r.faultOf("founders", r.Founders), r.faultOf("replicas", r.Replicas))
 }
 
-// faultOf checks a list of replicas: rising ids below Next, each on a node of
-// its own.
+// faultOf validates a list of replicas: the IDs must be increasing and below Next, and the nodes must be distinct.
 func (r *GroupRecord) faultOf(what string, list []Replica) string {
 	last := uint64(0)
 	for i, replica := range list {
@@ -254,5 +251,5 @@ func (r *GroupRecord) faultOf(what string, list []Replica) string {
 
 func microseconds(t time.Time) uint64 { return uint64(base.VersionAt(t)) }
 
-// roundTime returns t as it is kept.
+// roundTime rounds t to the microsecond precision with which the catalog stores times.
 func roundTime(t time.Time) time.Time { return base.VersionAt(t).Time() }

@@ -10,45 +10,46 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// RegroupingPhase says how far a Regrouping is.
+// RegroupingPhase is the progress of a Regrouping.
 type RegroupingPhase uint8
 
 // The phases of a regrouping. Their numbers are part of the format.
 const (
-	// RegroupingDone: there is none.
+	// RegroupingDone means that no regrouping is in progress.
 	RegroupingDone RegroupingPhase = iota
-	// RegroupingPrepared: the new groups start. Then the old ones are sealed, and one conditional write
-	// decides whether the regrouping takes place.
+	// RegroupingPrepared means that the new groups are starting. Next, the old groups are sealed, which stops their writes, and
+	// one conditional write decides whether the regrouping takes effect.
 	RegroupingPrepared
-	// RegroupingGivenUp: the old groups have to be unsealed.
+	// RegroupingGivenUp means that the regrouping was aborted, and the old groups must be unsealed.
 	RegroupingGivenUp
-	// RegroupingDecided: the new groups have to take the shards.
+	// RegroupingDecided means that the regrouping is committed, and the new groups must take over the shards.
 	RegroupingDecided
 
 	lastRegroupingPhase = RegroupingDecided
 )
 
-// Regrouping gives shards to new raft groups. There is one at a time; its record stays, for the numbers.
+// Regrouping describes the reassignment of shards to new Raft groups. At most one is in progress. The record is kept afterward,
+// because it holds the counters Number and Next.
 type Regrouping struct {
-	Number   uint64 // of the newest regrouping; it only rises, see round
+	Number   uint64 // the number of the latest regrouping; only increases; see roundBits
 	Phase    RegroupingPhase
-	Sources  []base.GroupID // the groups that have the shards; none if the cluster is being founded
-	Targets  []base.GroupID // the groups that get them
-	Clock    base.Version   // once it is decided, the newest version that any of Sources has given out
-	Next     base.GroupID   // the number of the next new group
-	Wanted   int            // how many groups an operator wants; 0 = as the nodes allow
-	Finished time.Time      // when the last one was decided
+	Sources  []base.GroupID // the old groups; empty for the initial regrouping of a bootstrap
+	Targets  []base.GroupID // the new groups
+	Clock    base.Version   // the newest version that any old group has assigned; set by the decision
+	Next     base.GroupID   // the ID of the next new group
+	Wanted   int            // the group count that an operator has asked for; 0 means automatic
+	Finished time.Time      // when the latest regrouping was decided
 }
 
-// The numbers of groups are used in rounds: after LastGroup comes FirstGroup again. A node that was away since may have
-// replicas of a former group of the same number, so the ids of replicas go on in each round from where no former one
-// has been. The upper half of Regrouping.Number counts the rounds.
+// Group IDs wrap around from base.LastGroup to base.FirstGroup, and each pass is called a round. A node that was down for a whole
+// round may still have replicas of an old group with the same ID. Each round therefore starts its replica IDs above those of
+// all earlier rounds. The bits of Regrouping.Number above roundBits count the rounds.
 const roundBits = 32
 
-// round returns the number that a regrouping and the first ids of its replicas are above.
+// round returns Number with its low roundBits cleared. The replica IDs of the current round start above this value.
 func (m *Regrouping) round() uint64 { return m.Number >> roundBits << roundBits }
 
-// next numbers the next regrouping, which needs so many new groups, and begins another round if there are not enough numbers.
+// next advances Number for a regrouping that needs the given count of new groups. It starts a new round if too few IDs are left.
 func (m *Regrouping) next(groups int) {
 	m.Number++
 	if int(m.Next)+groups > int(base.LastGroup) {
@@ -79,6 +80,7 @@ func decodeRegrouping(buf []byte) (Regrouping, error) {
 	})
 }
 
+// fault describes what is invalid about m, or returns "" if it is valid.
 func (m *Regrouping) fault() string {
 	switch {
 	case m.Phase > lastRegroupingPhase:
@@ -99,7 +101,7 @@ func (s *State) Regrouping() Regrouping {
 
 func (b *batch) regrouping(m Regrouping) *batch { return b.put(regroupingKey(), encodeRegrouping(&m)) }
 
-// partition divides shards into so many groups.
+// partition divides shards into the given number of contiguous parts of nearly equal size.
 func partition(shards []base.ShardID, groups int) [][]base.ShardID {
 	parts := make([][]base.ShardID, groups)
 	for i := range parts {
@@ -122,13 +124,14 @@ func (s *State) Serving() []GroupRecord {
 	return slices.DeleteFunc(slices.Clone(s.groups), func(r GroupRecord) bool { return len(r.Owned()) == 0 })
 }
 
-// maxGroupsPerNode is the largest number of groups that a regrouping gives to one node. Each takes 3 MB of memory on every
-// node that has it. Three nodes on two busy cores start 128 groups within the time that a regrouping has for that, and not 256.
+// maxGroupsPerNode is the largest number of groups that a regrouping gives to one node. Each group takes 3 MB of memory on every
+// node that has it. Three nodes on two busy cores can start 128 groups within a regrouping's timeout, but not 256.
 const maxGroupsPerNode = 128
 
-// BeginRegrouping records new groups for all shards, on nodes that have their data: each set of nodes keeps its
-// shards, in as many groups as are its share. The error wraps base.ErrInvalid if these nodes allow no such
-// groups or cannot run so many, and base.ErrConflict if there is another regrouping.
+// BeginRegrouping records the given number of new groups for all shards. No data moves, so each shard stays on its nodes. The
+// shards of each distinct set of nodes get a proportional share of the groups. The error wraps base.ErrInvalid if the
+// placement does not allow that number, or a node would run too many groups. It wraps base.ErrConflict if another regrouping
+// is in progress.
 func (s *State) BeginRegrouping(groups int) ([]base.Write, error) {
 	m := s.Regrouping()
 	sets, err := s.nodeSets()
@@ -148,7 +151,7 @@ func (s *State) BeginRegrouping(groups int) ([]base.Write, error) {
 	}
 	m.next(groups)
 	for id := m.Next; id < m.Next+base.GroupID(groups); id++ {
-		if _, used := s.Group(id); used { // of the regroupings before
+		if _, used := s.Group(id); used { // left over from an earlier round
 			return nil, conflict("%s has not been deleted yet", nameOf(id))
 		}
 	}
@@ -174,8 +177,8 @@ func (s *State) BeginRegrouping(groups int) ([]base.Write, error) {
 	return b.regrouping(m).done(), nil
 }
 
-// splits returns into how many groups the shards of each set are divided to have so many groups, of sizes as
-// even as possible.
+// splits distributes a total number of groups over the sets, so that the groups are as equal in size as possible.
+// It returns the number of groups for each set.
 func splits(sets []nodeSet, groups int) []int {
 	parts := slices.Repeat([]int{1}, len(sets))
 	for n := len(sets); n < groups; n++ {
@@ -190,7 +193,7 @@ func splits(sets []nodeSet, groups int) []int {
 	return parts
 }
 
-// most returns the node with most groups if the shards of each set are in so many, and the number of its groups.
+// most returns the node that would run the most groups if sets[i] were divided into parts[i] groups, and its group count.
 func most(sets []nodeSet, parts []int) (node string, groups int) {
 	has := map[string]int{}
 	for i := range sets {
@@ -203,7 +206,7 @@ func most(sets []nodeSet, parts []int) (node string, groups int) {
 	return node, groups
 }
 
-// nodeSet is a set of nodes that have all replicas of some shards, and these shards.
+// nodeSet is a set of nodes, and the shards whose replicas are on exactly those nodes.
 type nodeSet struct {
 	nodes  []NodeRecord // sorted by id
 	shards []base.ShardID
@@ -236,8 +239,8 @@ func (s *State) nodeSets() (sets []nodeSet, err error) {
 	return sets, nil
 }
 
-// FewestGroups returns how many groups the shards can be merged into while each stays on its nodes; 0 if that
-// is not known, since a replica is lost.
+// FewestGroups returns the minimum number of groups that the shards can be merged into without moving data.
+// It returns 0 if a replica is lost, which leaves the number unknown.
 func (s *State) FewestGroups() int {
 	sets, err := s.nodeSets()
 	if err != nil {
@@ -246,8 +249,8 @@ func (s *State) FewestGroups() int {
 	return len(sets)
 }
 
-// DecideRegrouping gives the shards to the new groups. It must be called only when all replicas of the old ones
-// are sealed and have everything on their disks.
+// DecideRegrouping commits a regrouping, which gives the shards to the new groups. It must be called only when all replicas of
+// the old groups are sealed and have flushed their data.
 func (s *State) DecideRegrouping(number uint64, clock base.Version, now time.Time) ([]base.Write, error) {
 	m := s.Regrouping()
 	if m.Number != number || m.Phase != RegroupingPrepared {
@@ -268,7 +271,7 @@ func (s *State) DecideRegrouping(number uint64, clock base.Version, now time.Tim
 	return b.regrouping(m).done(), nil
 }
 
-// GiveUpRegrouping ends a regrouping that was not decided.
+// GiveUpRegrouping aborts an undecided regrouping, and deletes its new groups.
 func (s *State) GiveUpRegrouping() ([]base.Write, error) {
 	m := s.Regrouping()
 	if m.Phase != RegroupingPrepared {
@@ -323,7 +326,7 @@ func (s *State) WantGroups(groups int) ([]base.Write, error) {
 	return s.change().regrouping(m).done(), nil
 }
 
-// Impossible returns why the shards cannot be divided into so many groups, nil if they can, or are.
+// Impossible returns why the shards cannot be divided into the given number of groups. It returns nil if they can be, or already are.
 func (s *State) Impossible(groups int) error {
 	if groups == 0 || groups == len(s.Serving()) {
 		return nil

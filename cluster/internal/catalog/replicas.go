@@ -6,14 +6,11 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// AllocateReplica gives the shard one more replica, on a node that has none of
-// it, and returns the id, which nothing has had before. Only once the writes are
-// applied may others hear of the id. If the node has a replica of the shard,
-// that one's id is returned and there is nothing to write.
+// AllocateReplica adds a replica on node to a group, and returns its new, never used ID. The ID must not be used until the writes
+// have been applied. If the node already has a replica of the group, it returns that replica's ID and no writes.
 //
-// The error wraps base.ErrNotFound if there is no such shard or node, and
-// base.ErrInvalid if the node is not active, the shard has MaxReplicas, or what the
-// node had of it is lost but not yet deleted.
+// The error wraps base.ErrNotFound if the group or node does not exist. It wraps base.ErrInvalid if the node is not active, if
+// the group has MaxReplicas, or if the node has a lost replica of the group that has not been deleted yet.
 func (s *State) AllocateReplica(shard base.GroupID, node string) ([]base.Write, uint64, error) {
 	r, ok := s.Group(shard)
 	if !ok {
@@ -43,13 +40,12 @@ func (s *State) AllocateReplica(shard base.GroupID, node string) ([]base.Write, 
 	return s.change().group(r).done(), id, nil
 }
 
-// lostDirectory is the id that no data directory has.
+// lostDirectory is an impossible directory ID, which marks a replica as lost.
 const lostDirectory = "00000000000000000000000000000000"
 
-// LoseReplica records that a replica is damaged: from now on it is lost, as if its disk had
-// been wiped, though its node still has its directory. Losing one that is not there, or is
-// lost, changes nothing. The error wraps base.ErrNotFound if there is no such shard, and
-// base.ErrInvalid if no other replica of the shard is left.
+// LoseReplica marks a corrupt replica as lost, as if its disk had been wiped, although its node keeps its directory. It changes
+// nothing if the replica does not exist or is already lost. The error wraps base.ErrNotFound if the group does not exist, and
+// base.ErrInvalid if the group has no other intact replica.
 func (s *State) LoseReplica(shard base.GroupID, id uint64) ([]base.Write, error) {
 	r, ok := s.Group(shard)
 	if !ok {
@@ -71,10 +67,9 @@ func (s *State) LoseReplica(shard base.GroupID, id uint64) ([]base.Write, error)
 	return s.change().group(r).done(), nil
 }
 
-// DeleteReplica deletes a replica from the record. It must have left the raft
-// group before, or never have entered it. Deleting one that is not there
-// changes nothing. The error wraps base.ErrNotFound if there is no such shard,
-// and base.ErrInvalid if the id was never allocated or the replica is the last one.
+// DeleteReplica deletes a replica from its group's record. The replica must have left the Raft group, or never have joined it.
+// Deleting it again changes nothing. The error wraps base.ErrNotFound if the group does not exist, and base.ErrInvalid if the
+// ID was never allocated or the replica is the group's last one.
 func (s *State) DeleteReplica(shard base.GroupID, id uint64) ([]base.Write, error) {
 	r, ok := s.Group(shard)
 	if !ok {
@@ -103,7 +98,7 @@ func (s *State) Claim() ([]base.Write, error) {
 	return s.change().done(), nil
 }
 
-// Holders returns the nodes with a replica of a shard that is not lost; none before the cluster is founded.
+// Holders returns the nodes that have a replica of shard that is not lost. It returns nil before the bootstrap.
 func (s *State) Holders(shard base.ShardID) (nodes []string) {
 	if !s.Founded() {
 		return nil

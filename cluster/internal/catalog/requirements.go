@@ -14,7 +14,7 @@ const requirementsPrimary = "requirements"
 // requirementsRecord is what the cluster enforces on every node.
 type requirementsRecord struct {
 	levels levels
-	// held marks the levels that an operator has set against the options of some nodes. Those options are not adopted.
+	// held marks the levels that an operator has set. While a level is held, the options of the nodes do not change it.
 	held [requirementCount]bool
 }
 
@@ -38,13 +38,14 @@ func decodeRequirements(buf []byte) (requirementsRecord, error) {
 	})
 }
 
-// asked is what the nodes have declared for one requirement.
+// asked holds the levels that the nodes have declared for one requirement.
 type asked struct {
 	members     []int64
 	replicaless []int64
 	complete    bool // every member has declared its protections
 }
 
+// askedBy collects the levels that nodes have declared for one requirement.
 func askedBy(nodes []NodeRecord, which requirement) asked {
 	a := asked{complete: true}
 	for i := range nodes {
@@ -62,10 +63,10 @@ func askedBy(nodes []NodeRecord, which requirement) asked {
 	return a
 }
 
-// adopt returns the level of a requirement after the nodes' options were taken into account. It also reports whether no node
-// asks for more than the present level, which ends a hold.
+// adopt returns the level that a requirement should have, given its current level and the nodes' declarations. settled reports
+// whether the nodes agree with the current level, which releases a level that is held.
 func (a *asked) adopt(which requirement, have int64) (level int64, settled bool) {
-	if which == requireRetention || which == requireRequests { // the cluster can do this for any one node
+	if which == requireRetention || which == requireRequests { // any single node can raise these, since all can comply
 		level = slices.Max(slices.Concat([]int64{have}, a.members, a.replicaless))
 		return level, a.complete && level == have
 	}
@@ -74,7 +75,7 @@ func (a *asked) adopt(which requirement, have int64) (level int64, settled bool)
 	}
 	lowest, highest := slices.Min(a.members), slices.Max(a.members)
 	switch {
-	case which == requireAudit || which == requireEncryption: // each member must be able to restart
+	case which == requireAudit || which == requireEncryption: // rises only to what every member has, so that all can restart
 		return max(have, lowest), highest <= have
 	case lowest == highest: // limits follow the members in both directions
 		return lowest, lowest == have
@@ -82,7 +83,7 @@ func (a *asked) adopt(which requirement, have int64) (level int64, settled bool)
 	return have, false
 }
 
-// adopting returns the record after the options of a cluster's participants were taken into account.
+// adopting returns the record that results from applying adopt to every requirement that is not held.
 func (r requirementsRecord) adopting(nodes []NodeRecord) requirementsRecord {
 	for which := range requirementCount {
 		a := askedBy(nodes, which)
@@ -96,7 +97,7 @@ func (r requirementsRecord) adopting(nodes []NodeRecord) requirementsRecord {
 	return r
 }
 
-// requirements writes a record, unless the State has it.
+// requirements writes the requirements record, unless it is unchanged.
 func (b *batch) requirements(r requirementsRecord) *batch {
 	if r == b.state.requirements {
 		return b
@@ -113,8 +114,8 @@ func (b *batch) register(n NodeRecord) *batch {
 // Requirements returns what the cluster enforces on every node. It is zero before base.Format070.
 func (s *State) Requirements() base.Requirements { return s.requirements.levels.requirements() }
 
-// ExpectedRequirements returns the requirements that the cluster will have if the members that have declared nothing yet have the
-// assumed protections. If those are not declared either, such members are left out.
+// ExpectedRequirements predicts the requirements, assuming that every member that has not declared its protections yet will declare
+// assumed. If assumed is the zero value, such members are ignored.
 func (s *State) ExpectedRequirements(assumed Protections) base.Requirements {
 	var nodes []NodeRecord
 	for _, n := range s.Participants() {
@@ -129,7 +130,7 @@ func (s *State) ExpectedRequirements(assumed Protections) base.Requirements {
 	return expected.levels.requirements()
 }
 
-// ProtectionsFor returns the protections that the catalog records for a node that declares some.
+// ProtectionsFor returns what the catalog records of a node's declared protections: nothing before base.Format070.
 func (s *State) ProtectionsFor(declared Protections) Protections {
 	if s.settings.Format < base.Format070 {
 		return Protections{}
@@ -174,7 +175,8 @@ func (s *State) SetRequirements(to base.Requirements) ([]base.Write, error) {
 	return s.change().requirements(next.adopting(s.Participants())).keepPlacement().done(), nil
 }
 
-// Lacks names the required protection without which a node of a kind must not start. It returns "" if the node has them all.
+// Lacks names a required protection that a node of the given kind lacks, and without which it must not start.
+// It returns "" if the node has them all.
 func (p *Protections) Lacks(required base.Requirements, kind NodeKind) string {
 	if lacking := p.LacksAudit(required); lacking != "" {
 		return lacking

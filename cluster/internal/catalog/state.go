@@ -15,7 +15,7 @@ type State struct {
 	settings   Settings
 	nodes      []NodeRecord // ordered by id
 	nodeAt     map[string]int
-	groups     []GroupRecord // ordered by shard
+	groups     []GroupRecord // ordered by group ID
 	groupAt    map[base.GroupID]int
 	onNode     map[string][]Placed
 	boots      map[string]uint64 // by directory
@@ -23,7 +23,7 @@ type State struct {
 	options    Options
 	eviction   []base.EvictionRule
 	upgrade    uint32 // see DecidedFormat
-	groupOf    []int  // by shard: the index of its group
+	groupOf    []int  // by shard: the index of its group in groups
 
 	leaderZones    []string
 	placementEpoch base.Version // see PlacementEpoch
@@ -36,10 +36,9 @@ type Placed struct {
 	Replica
 }
 
-// Build returns the State that the items of the catalog shard make. No items
-// make the State of a cluster that has not been founded. The items' values are
-// kept, not copied. The error wraps base.ErrCorrupt if the items contradict
-// themselves, and base.ErrInvalid if a newer version wrote one.
+// Build returns the State for the given items of the catalog shard. Without items, it returns the State of a cluster that has not
+// been bootstrapped. The State keeps the items' values without copying them. The error wraps base.ErrCorrupt if the items are
+// inconsistent, and base.ErrInvalid if a newer release wrote one.
 func Build(items []base.Item) (*State, error) {
 	s := &State{
 		items:    slices.SortedFunc(slices.Values(items), func(a, b base.Item) int { return a.Key.Compare(b.Key) }),
@@ -65,8 +64,7 @@ func Build(items []base.Item) (*State, error) {
 	return s, nil
 }
 
-// take decodes one item. Items come in the order of their keys, so nodes and
-// shards end up in that of their ids.
+// take decodes one item into s. Items arrive in key order, so nodes and groups end up ordered by ID.
 func (s *State) take(item *base.Item) (err error) {
 	if item.Version == 0 || s.versions[item.Key] != 0 {
 		return corrupt("item %v has no version or is duplicated", item.Key)
@@ -124,7 +122,7 @@ func checkKey(err error, key, want base.Key) error {
 	return err
 }
 
-// fault returns what is wrong between the records, or "".
+// fault describes an inconsistency between the records, or returns "" if there is none.
 func (s *State) fault() string {
 	if s.versions[clusterKey()] == 0 {
 		if len(s.nodes) > 0 || len(s.groups) > 0 || s.Epoch() != 0 {
@@ -156,7 +154,7 @@ func (s *State) fault() string {
 	return ""
 }
 
-// assign finds the group of each shard.
+// assign fills in groupOf. Like fault, it returns a description of any inconsistency.
 func (s *State) assign() string {
 	s.groupOf = slices.Repeat([]int{-1}, s.settings.Shards)
 	for i := range s.groups {
@@ -173,23 +171,23 @@ func (s *State) assign() string {
 	return ""
 }
 
-// Founded reports whether there is a cluster at all.
+// Founded reports whether the cluster has been bootstrapped, that is, whether the catalog has its initial records.
 func (s *State) Founded() bool { return s.versions[clusterKey()] != 0 }
 
-// Epoch numbers the State; 0 before the founding.
+// Epoch identifies the State, and increases with every change. It is 0 before the bootstrap.
 func (s *State) Epoch() base.Version { return s.versions[epochKey()] }
 
-// Contradicts reports whether two States have the same epoch and other records. Then one of them is from a wrong replica.
+// Contradicts reports whether two States have the same epoch but different records. One of them must then be from a corrupt replica.
 func (s *State) Contradicts(other *State) bool {
 	return s.Epoch() == other.Epoch() && !slices.EqualFunc(s.items, other.items, sameItem)
 }
 
-// sameItem also compares the values: a wrong replica has another value for the same version.
+// sameItem reports whether two items are equal. It compares the values too, since a corrupt replica may differ at the same version.
 func sameItem(a, b base.Item) bool {
 	return a.Key == b.Key && a.Version == b.Version && bytes.Equal(a.Value, b.Value)
 }
 
-// Settings returns what all nodes share; the zero Settings before the founding.
+// Settings returns the cluster's settings, which are zero before the bootstrap.
 func (s *State) Settings() Settings { return s.settings }
 
 // Node returns the record of a node, which may be one that was removed.
@@ -224,8 +222,7 @@ func (s *State) SameNode(earlier *State, node string) bool {
 	return s.versions[nodeKey(node)] == earlier.versions[nodeKey(node)]
 }
 
-// GroupOf returns the record of the group that has a shard. REQUIRES: the cluster is founded, and has the
-// shard.
+// GroupOf returns the record of the group that has a shard. The cluster must be bootstrapped, and the shard must exist.
 func (s *State) GroupOf(id base.ShardID) GroupRecord { return s.groups[s.groupOf[id]] }
 
 // ShardsOf returns the shards that a group has now.
@@ -246,11 +243,10 @@ func (s *State) Group(id base.GroupID) (GroupRecord, bool) {
 // Groups returns the records of all groups in the order of their numbers.
 func (s *State) Groups() []GroupRecord { return s.groups }
 
-// ReplicasOf returns the replicas that the records give to a node, ordered by
-// shard, the lost ones included.
+// ReplicasOf returns the replicas that are assigned to a node, including lost ones, ordered by group ID.
 func (s *State) ReplicasOf(node string) []Placed { return s.onNode[node] }
 
-// Holds returns how many replicas a node has, but for those of groups that have ended.
+// Holds returns how many replicas a node has, not counting those of groups that have ended.
 func (s *State) Holds(node string) (count int) {
 	for _, placed := range s.onNode[node] {
 		if !s.Ended(placed.Group) {
@@ -260,7 +256,7 @@ func (s *State) Holds(node string) (count int) {
 	return count
 }
 
-// Ended reports whether other groups have the shards of a group now.
+// Ended reports whether a regrouping has moved the shards of a group to other groups.
 func (s *State) Ended(id base.GroupID) bool {
 	g, _ := s.Group(id)
 	return g.State == GroupEnded
@@ -272,8 +268,8 @@ func (s *State) Catalog() []Replica {
 	return r.Replicas
 }
 
-// Lost reports whether what the replica held is gone: its node was removed, or
-// has another directory now, or the replica was damaged (see LoseReplica).
+// Lost reports whether a replica's data is gone: its node was removed or has another directory, or the replica is corrupt
+// (see LoseReplica).
 func (s *State) Lost(r Replica) bool {
 	n, ok := s.Node(r.Node)
 	return !ok || !n.Member() || n.Directory != r.Directory

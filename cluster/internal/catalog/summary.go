@@ -7,11 +7,11 @@ import (
 // Summary is what the catalog says of the cluster as a whole.
 type Summary struct {
 	Nodes       map[string]string // the state of each member: active or draining
-	Groups      int               // that have the shards
-	Replication int               // the number of copies that a shard should have
+	Groups      int               // the number of Raft groups that serve shards
+	Replication int               // the number of replicas that a shard should have
 }
 
-// Summary returns that of the state.
+// Summary returns an overview of the State.
 func (s *State) Summary() Summary {
 	sum := Summary{Nodes: map[string]string{}, Replication: s.Settings().Replication}
 	for _, n := range s.Members() {

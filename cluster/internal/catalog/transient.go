@@ -8,17 +8,18 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// NodeKind says what a node stores, and for how long. Only a cluster of base.Format060 records another kind than Durable.
+// NodeKind says what a node stores, and for how long. Kinds other than Durable are recorded only from base.Format060 on.
 type NodeKind uint8
 
 // The kinds of nodes. Their numbers are part of the format.
 const (
 	Durable    NodeKind = 0 // its disk outlasts its process
-	Transient  NodeKind = 1 // its disk ends with its process, so the cluster may forget it
+	Transient  NodeKind = 1 // its disk is lost when its process exits, so the cluster may forget it
 	NoReplicas NodeKind = 2 // it serves calls and stores nothing, and may be forgotten too
 )
 
-// MaxReplicaless bounds the nodes without replicas. The rest of MaxNodes is left for nodes that hold data, so that one can be replaced.
+// MaxReplicaless bounds the nodes without replicas. The rest of MaxNodes is reserved for members, so that a failed member can
+// always be replaced.
 const MaxReplicaless = 180
 
 // maxForgotten bounds the nodes of one call of Forget, which keeps its batch far below the limit of writes.
@@ -27,7 +28,7 @@ const maxForgotten = 32
 const (
 	// forgottenPrimary names the record that each Forget writes. Only its version is used: see Cache.Forgets.
 	forgottenPrimary = "forgotten"
-	// placementPrimary names the record that is written when only nodes without replicas change. It has the PlacementEpoch.
+	// placementPrimary names the record that stores the PlacementEpoch. Only changes that leave the placement intact write it.
 	placementPrimary = "placement"
 )
 
@@ -42,8 +43,8 @@ func decodePlacementEpoch(buf []byte) (base.Version, error) {
 	return decode("placement epoch", buf, recordVersion, func(*base.Version) string { return "" }, readVersion)
 }
 
-// PlacementEpoch is the Epoch of the last change that concerned more than nodes without replicas. A plan stays valid while it is
-// the same, so those nodes cannot hold up a repair by coming and going.
+// PlacementEpoch returns the Epoch of the last change that could affect the placement, which excludes changes that concern only
+// nodes without replicas. A plan stays valid while it is unchanged, so the churn of such nodes cannot delay a repair.
 func (s *State) PlacementEpoch() base.Version {
 	if s.versions[placementKey()] == s.Epoch() {
 		return s.placementEpoch
@@ -51,12 +52,12 @@ func (s *State) PlacementEpoch() base.Version {
 	return s.Epoch()
 }
 
-// keepPlacement marks a change that concerns only nodes without replicas.
+// keepPlacement marks a change as irrelevant to the placement, so that it leaves PlacementEpoch unchanged.
 func (b *batch) keepPlacement() *batch {
 	return b.put(placementKey(), encodePlacementEpoch(b.state.PlacementEpoch()))
 }
 
-// KindFor returns the kind that the catalog records for a node that asks for one.
+// KindFor returns the kind that the catalog records for a node that asks for the given kind: always Durable before base.Format060.
 func (s *State) KindFor(asked NodeKind) NodeKind {
 	if s.settings.Format < base.Format060 {
 		return Durable
@@ -75,8 +76,9 @@ func (s *State) Forgettable(node string) bool {
 	return n.Participates() && n.Kind != Durable && s.Holds(node) == 0
 }
 
-// Forget deletes the records of those of the nodes that are Forgettable, or of the first maxForgotten. Unlike a removed node, a forgotten one
-// can join again with its directory. A node that was once removed goes back to that record, which keeps its old certificates revoked.
+// Forget deletes the records of the given nodes that are Forgettable, up to maxForgotten of them. Unlike a removed node, a
+// forgotten node can join again with the same directory. A node that had been removed before it joined gets its removed
+// record back, which keeps its old certificates revoked.
 func (s *State) Forget(nodes []string) ([]base.Write, error) {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !s.Forgettable(node) })
 	nodes = nodes[:min(len(nodes), maxForgotten)]
@@ -91,7 +93,8 @@ func (s *State) Forget(nodes []string) ([]base.Write, error) {
 		if s.Boot(n.Directory) != 0 {
 			b.remove(bootKey(n.Directory))
 		}
-		// Without room, it is the removal that Remove would drop next, or a newer one whose node has been accepted again.
+		// At MaxRemoved, the removal record is dropped. Either Remove would drop it next anyway, or it is a more recent one, whose
+		// node has been accepted again since.
 		if removed, was := n.asRemoved(); was && roomForRemoved > 0 {
 			b.node(removed)
 			roomForRemoved--
@@ -106,7 +109,7 @@ func (s *State) Forget(nodes []string) ([]base.Write, error) {
 	return b.done(), nil
 }
 
-// asRemoved returns the record that a node had before it came back from a removal, and whether there was one.
+// asRemoved returns the record that a node had after its last removal, before it rejoined. The bool is false if it has none.
 func (n *NodeRecord) asRemoved() (NodeRecord, bool) {
 	if n.WasRemoved.IsZero() || len(n.Past) == 0 {
 		return NodeRecord{}, false

@@ -25,8 +25,8 @@ func decodeUpgrade(buf []byte) (uint32, error) {
 // DecidedFormat returns the format that the cluster uses, or has decided to move to.
 func (s *State) DecidedFormat() uint32 { return max(s.settings.Format, s.upgrade) }
 
-// DecideFormat records the decision to move to a format, before any directory is marked with it. nodes are the members that
-// have agreed; the error wraps base.ErrConflict if there are others by now.
+// DecideFormat records the decision to move to a format, before any directory is marked with it. nodes lists the nodes that have
+// agreed. The error wraps base.ErrConflict if another node has joined since.
 func (s *State) DecideFormat(format uint32, nodes []string) ([]base.Write, error) {
 	if err := s.checkFounded(); err != nil || s.DecidedFormat() >= format {
 		return nil, err

@@ -1,4 +1,4 @@
-// Package catalogtest makes catalogs for tests of what reads them.
+// Package catalogtest builds catalog states for use in tests.
 package catalogtest
 
 import (
@@ -13,14 +13,14 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// OnAll returns a catalog of some nodes with one shard on all of them.
+// OnAll returns a catalog with count nodes, and one shard that has a replica on each of them.
 func OnAll(t *testing.T, count, replication int) *catalog.State {
 	t.Helper()
 	s, _ := Founded(t, count, replication)
 	return s
 }
 
-// Founded returns the state, and the writes that made it.
+// Founded is like OnAll, but also returns the writes that created the catalog.
 func Founded(t *testing.T, count, replication int) (*catalog.State, []base.Write) {
 	t.Helper()
 	return FoundedOn(t, count, 1, replication, func(nodes []string) map[base.GroupID][]string {
@@ -28,7 +28,7 @@ func Founded(t *testing.T, count, replication int) (*catalog.State, []base.Write
 	})
 }
 
-// FoundedOn returns a catalog of some nodes, with the groups on them that place returns, and the writes that made it.
+// FoundedOn returns a new catalog with count nodes, and the writes that created it. place chooses the nodes of each group.
 func FoundedOn(t *testing.T, count, shards, replication int, place func(nodes []string) map[base.GroupID][]string) (*catalog.State, []base.Write) {
 	t.Helper()
 	s, err := catalog.Build(nil)
@@ -51,7 +51,7 @@ func FoundedOn(t *testing.T, count, shards, replication int, place func(nodes []
 	return Applied(t, s, writes), writes
 }
 
-// Applied returns the state that writes make, the later ones of the same record.
+// Applied returns a State that consists only of the puts among writes, at the epoch after s. The last put of a key wins.
 func Applied(t *testing.T, s *catalog.State, writes []base.Write) *catalog.State {
 	t.Helper()
 	var items []base.Item
@@ -68,7 +68,7 @@ func Applied(t *testing.T, s *catalog.State, writes []base.Write) *catalog.State
 	return next
 }
 
-// On returns a replica on a node.
+// On returns the Raft member with the given replica ID on node.
 func On(node string, replica uint64) replication.Member {
 	return replication.Member{Replica: replica, Node: node}
 }

@@ -5,25 +5,24 @@ import (
 	"time"
 )
 
-// CallMeter measures how many calls the callers of this node make, for Meta.Calls: a group that has all
-// shards is led where most of its callers are, since their calls need no other node to forward them then.
+// CallMeter measures the rate of API calls on this node, for Meta.Calls. If one group has all shards, the node with the most
+// calls leads it, because that node's calls then need no forwarding.
 type CallMeter struct {
-	total uint64 // of the latest observation
+	total uint64 // the call count at the latest observation
 	at    time.Time
-	rate  float64 // of calls a second, over about callWindow
+	rate  float64 // calls per second, averaged over about callWindow
 	level uint16
 }
 
 const (
 	// callWindow is the time over which calls are averaged: shorter bursts move no leader.
 	callWindow = 5 * time.Second
-	// fewCalls is the rate below which it does not matter who leads.
+	// fewCalls is the rate, in calls per second, up to which it does not matter which node leads.
 	fewCalls = 8
 )
 
-// Observe takes the number of calls until now, and returns the level of their rate: its logarithm to
-// the base of two, 0 for fewCalls and less. A level changes only if the rate is well outside of it,
-// since each change is sent to all nodes.
+// Observe records the total number of calls so far, and returns the level of the call rate: its base-2 logarithm, or 0 for rates
+// up to fewCalls. The level changes only when the rate is well outside it, because each change is sent to all nodes.
 func (m *CallMeter) Observe(total uint64, now time.Time) uint16 {
 	past := now.Sub(m.at)
 	if m.at.IsZero() || past <= 0 {

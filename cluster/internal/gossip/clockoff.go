@@ -7,16 +7,15 @@ import (
 )
 
 const (
-	// clockAge is how old a measurement may be. Each peer is measured several times
-	// as often in a cluster of a hundred nodes.
+	// clockAge is the maximum age of a measurement that ClockOff uses. Even with a hundred nodes, each peer is measured
+	// several times within it.
 	clockAge = 10 * time.Minute
-	// clockDrift is by how much a measurement gets less certain with time: per
-	// second, a thousandth.
+	// clockDrift is the divisor by which a measurement's age adds to its uncertainty: one millisecond per second.
 	clockDrift = 1000
 )
 
-// MeasuredSince reports whether at least half of the clocks of live nodes were measured since a jump
-// of ours; true if there was none.
+// MeasuredSince reports whether at least half of the live nodes' clocks have been measured since jump, the time at which the
+// local clock last jumped. It returns true if jump is zero.
 func MeasuredSince(offsets map[string]Offset, alive map[string]bool, jump time.Time) bool {
 	known, fresh := 0, 0
 	for id, o := range offsets {
@@ -30,21 +29,20 @@ func MeasuredSince(offsets map[string]Offset, alive map[string]bool, jump time.T
 	return jump.IsZero() || 2*fresh >= known
 }
 
-// ClockStep returns by how much the wall clock may have been set between two readings, from the time
-// that passed by it and by the monotonic clock. The wall clock may be right all the same: the
-// monotonic one stands still while the machine sleeps.
+// ClockStep returns by how much the wall clock may have been adjusted between two readings. passed is the time between them by
+// the wall clock, and elapsed by the monotonic clock. A difference does not prove that the wall clock is wrong, because the
+// monotonic clock stops while the machine sleeps.
 func ClockStep(passed, elapsed time.Duration) time.Duration { return (passed - elapsed).Abs() }
 
-// ClockOff decides whether our clock is off: more than half of all clocks that are
-// known, ours among them, are farther from ours than the limit, for certain and on
-// the same side, and agree with one another. So of two nodes neither can tell who
-// is wrong, and of clocks that are all different nobody can. ahead is how far those
-// are before ours.
+// ClockOff reports whether the local clock is wrong. That is the case if more than half of all known clocks, counting the local
+// one, agree with each other, and differ from the local one by more than limit in the same direction, even allowing for
+// measurement error. Two nodes therefore cannot tell which is wrong, nor can nodes whose clocks all differ. ahead is how far the
+// majority is ahead of the local clock.
 func ClockOff(offsets map[string]Offset, now time.Time, limit time.Duration) (ahead time.Duration, off bool) {
-	known := 1 // ours
+	known := 1 // counts the local clock
 	var before, behind []Offset
 	for _, o := range offsets {
-		age := now.Sub(o.At).Abs() // from after now, if our clock has been set back since
+		age := now.Sub(o.At).Abs() // o.At is in the future if the local clock has been set back
 		if age > clockAge {
 			continue
 		}

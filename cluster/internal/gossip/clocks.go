@@ -12,23 +12,22 @@ import (
 // Offset is how far the clock of another node is ahead of ours.
 type Offset struct {
 	Offset      time.Duration
-	Uncertainty time.Duration // either way; half of the round trip
+	Uncertainty time.Duration // the possible error in either direction: half of the round trip
 	At          time.Time     // when it was measured, by our clock
-	RoundTrip   time.Duration // of the latest ping, also if an earlier one was more precise
-	Fastest     time.Duration // of all pings, which shows the distance rather than the load
+	RoundTrip   time.Duration // that of the latest ping, even if Offset comes from an earlier, more precise one
+	Fastest     time.Duration // the shortest round trip of all pings, which reflects distance rather than load
 }
 
 const (
 	clockVersion = 1
 	// offsetMaxAge is how long a measurement is kept.
 	offsetMaxAge = time.Hour
-	// driftPerSecond is by how much a measurement gets less certain with
-	// each second: clocks of computers drift by a tenth of that at most.
+	// driftPerSecond is how much a measurement's uncertainty grows per second of age. Computer clocks drift by at most a
+	// tenth of that.
 	driftPerSecond = time.Millisecond
 )
 
-// appendClock appends what an answer to a ping says about our clock: a version
-// byte and the Unix time in microseconds.
+// appendClock appends the payload of a ping response: a version byte and the local Unix time in microseconds.
 func appendClock(buf []byte, now time.Time) []byte {
 	return wire.AppendUint64(append(buf, clockVersion), uint64(now.UnixMicro()))
 }
@@ -40,16 +39,15 @@ func decodeClock(buf []byte) (time.Time, bool) {
 	return time.UnixMicro(int64(micros)), r.Close() == nil && version == clockVersion
 }
 
-// measure returns what a ping that has just come back says. The remote clock may have been
-// read at any time of the round trip.
+// measure computes the offset from a ping response that arrived at now. The remote clock may have been read at any moment of the
+// round trip.
 func measure(remote, now time.Time, roundTrip time.Duration) Offset {
 	half := max(roundTrip, 0) / 2
 	return Offset{Offset: remote.Sub(now.Add(-half)), Uncertainty: half, At: now, RoundTrip: 2 * half}
 }
 
-// better returns the one of two measurements of a clock to keep: the newer
-// one, unless the older is more certain even at its age and they do not
-// contradict one another.
+// better returns which of two measurements of a clock to keep. It prefers the newer one, unless the two are consistent and the
+// older one is more precise even after allowing for drift.
 func better(older, newer Offset) Offset {
 	grown := older.Uncertainty + time.Duration(newer.At.Sub(older.At).Seconds()*float64(driftPerSecond))
 	apart := (newer.Offset - older.Offset).Abs() > grown+newer.Uncertainty
@@ -65,10 +63,10 @@ type clocks struct {
 	now base.Clock
 
 	mu      sync.Mutex
-	offsets map[string]Offset // by node id; bounded by offsetMaxAge
+	offsets map[string]Offset // by node ID; entries expire after offsetMaxAge
 }
 
-// add takes in an answer to a ping.
+// add records the clock reading in a ping response from node id.
 func (c *clocks) add(id string, roundTrip time.Duration, payload []byte) {
 	remote, ok := decodeClock(payload)
 	if !ok {

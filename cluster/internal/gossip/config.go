@@ -10,7 +10,7 @@ import (
 	"github.com/distributedcache/cache/internal/mux"
 )
 
-// Kind is the kind of the connections of gossip.
+// Kind is the mux connection kind for gossip.
 const Kind = mux.KindGossip
 
 // Config configures a Gossip. Logger and Clock must be set.
@@ -19,15 +19,15 @@ type Config struct {
 
 	NodeID    string
 	Boot      uint64 // rises with each start of the node
-	Advertise string // where peers reach the node; as Network.Dial takes it
-	ClusterID string // nodes with another one are ignored
+	Advertise string // the address at which peers reach the node, in the form that Network.Dial accepts
+	ClusterID string // nodes with a different cluster ID are ignored
 
-	// ProtocolMin and ProtocolMax are the versions of the protocol between nodes that this
-	// one speaks. Nodes whose ranges do not meet ignore one another.
+	// ProtocolMin and ProtocolMax are the range of inter-node protocol versions that this node supports.
+	// Nodes whose ranges do not overlap ignore each other.
 	ProtocolMin, ProtocolMax uint16
 
-	// Seeds returns addresses of nodes that should be members. Those that are not are
-	// contacted every few seconds. It must not block.
+	// Seeds returns the addresses of nodes that should be gossip members. Any that are missing are contacted every few seconds.
+	// It must not block.
 	Seeds func() []string
 
 	Logger *slog.Logger
@@ -36,12 +36,12 @@ type Config struct {
 
 const (
 	// probeInterval is how often a node probes one other member. The other intervals of
-	// the protocol are parts and multiples of it.
+	// the protocol are fractions or multiples of it.
 	probeInterval = time.Second
-	// packetBytes is how much memberlist puts into one packet. There is no MTU to
-	// respect; more would let one lost packet take more with it.
+	// packetBytes is the maximum size of a memberlist packet. Packets travel over TCP, so no MTU applies, but a larger packet
+	// would lose more messages when it is dropped.
 	packetBytes = 8 << 10
-	// streamTimeout bounds an exchange of states with one peer.
+	// streamTimeout bounds a full state exchange with one peer.
 	streamTimeout = 5 * time.Second
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegate is what memberlist calls. It must neither block nor call memberlist
-// back: some calls come while memberlist holds its locks.
+// delegate implements memberlist's callbacks. They must neither block nor call memberlist, because memberlist holds its locks
+// during some of them.
 type delegate struct{ g *Gossip }
 
 // NodeMeta implements memberlist.Delegate.
@@ -26,7 +26,7 @@ func (d delegate) NodeMeta(int) []byte {
 	return a.append(nil)
 }
 
-// NotifyMsg implements memberlist.Delegate. There are no such messages.
+// NotifyMsg implements memberlist.Delegate. This package sends no user messages.
 func (d delegate) NotifyMsg([]byte) {}
 
 // GetBroadcasts implements memberlist.Delegate.
@@ -47,8 +47,8 @@ func (d delegate) NotifyLeave(*memberlist.Node) { notify(d.g.events) }
 // NotifyUpdate implements memberlist.EventDelegate.
 func (d delegate) NotifyUpdate(*memberlist.Node) { notify(d.g.events) }
 
-// NotifyAlive implements memberlist.AliveDelegate. It keeps out nodes that speak another
-// protocol, whichever node has named them.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects nodes with an incompatible protocol, even if another member
+// announces them.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	a, err := decodeAnnouncement(n.Meta)
 	if err != nil {
@@ -70,11 +70,11 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, roundTrip time.Duration
 	}
 }
 
-// logWriter writes the log of memberlist at level debug, since what it calls an error is usual in a
-// network. It drops memberlist's own debug lines.
+// logWriter forwards memberlist's log at debug level, because the errors that memberlist logs are routine network events.
+// It drops memberlist's own debug lines.
 type logWriter struct {
 	logger *slog.Logger
-	closed atomic.Bool // timers of memberlist outlive it
+	closed atomic.Bool // silences memberlist's timers, which can fire after Close
 }
 
 // Write implements io.Writer. Each call is a line: "date time [LEVEL] memberlist: message".

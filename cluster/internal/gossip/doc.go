@@ -2,28 +2,28 @@
 // suspect, the metadata that each one publishes, and how far their clocks are apart. It
 // runs hashicorp/memberlist over the one port of the node.
 //
-// Nothing here is a decision. Which nodes are members and where replicas live is in the
-// catalog. A node without replicas does not take part: its Observer asks the members.
+// Gossip only reports, and decides nothing. The catalog determines which nodes are members and
+// where replicas live. A node without replicas does not gossip. Its Observer polls members instead.
 //
 // # Names and addresses
 //
 // memberlist identifies a node by a name and an IP address. The name is
-// <id>-<boot number>@<advertised address>. So each start of a node is a new member, which need not
-// refute the failure of the one before, and the name alone says where to connect, also to a DNS name. The IP address is a hash of the advertised address and means nothing.
+// <id>-<boot number>@<advertised address>. Each start of a node is thus a new member, which need
+// not refute the failure of the previous start. The name alone tells where to connect, even for a
+// DNS name. The IP address is only a placeholder: a hash of the advertised address.
 //
 // # Connections
 //
 // A connection begins with a frame of internal/base/wire that says whether it carries packets or a stream.
-// Packets, which memberlist takes for UDP, are frames on one connection per peer and
-// direction; the receiver acknowledges them, so that a connection that loses them is
-// replaced. A stream is a connection of its own with memberlist's bytes.
+// What memberlist sends as UDP packets travels as frames, on one connection per peer and direction.
+// The receiver acknowledges them, so that the sender can detect and replace a dead connection.
+// Each memberlist stream gets its own connection, which carries the raw bytes.
 //
 // # Shutdown
 //
-// Close closes all connections, acknowledges the probes that memberlist waits for, as it
-// would do so for up to eight probe intervals, and waits for all goroutines. Timers of
-// suspicions stay in memberlist until they fire, without effect.
+// Close closes all connections and waits for all goroutines. It injects acknowledgments for
+// memberlist's pending probes, which would otherwise block for up to eight probe intervals.
+// memberlist's suspicion timers remain until they fire, but have no effect.
 //
-// Lock order: the locks of memberlist, then those of this package, of which none is held
-// while another is taken.
+// Lock order: memberlist's locks come before the locks of this package, which are leaves.
 package gossip

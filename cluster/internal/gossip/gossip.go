@@ -16,10 +16,10 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// Gossip is the membership of one node. It is safe for concurrent use.
+// Gossip runs the gossip protocol for one node. It is safe for concurrent use.
 type Gossip struct {
 	cfg       Config
-	name      string // our own in memberlist
+	name      string // this node's name in memberlist
 	log       logWriter
 	transport *transport
 	list      *memberlist.Memberlist
@@ -32,17 +32,16 @@ type Gossip struct {
 
 	recording sync.Mutex // held while memberlist sends its state to transport.recorder
 
-	once    sync.Once     // of Close
+	once    sync.Once     // guards Close
 	done    chan struct{} // closed by Close
 	workers sync.WaitGroup
 
 	mu        sync.Mutex // protects the fields below
 	meta      Meta
-	published bool // memberlist has meta
+	published bool // meta has been handed to memberlist
 }
 
-// Start makes the node a member, of itself at first, and joins the seeds in the
-// background. Close must be called.
+// Start starts gossip with this node as the only member, and joins the seeds in the background. The caller must call Close.
 func Start(cfg Config) (*Gossip, error) {
 	if !validAddress(cfg.Advertise) { // it is part of the member's name
 		return nil, fmt.Errorf("%w: %q cannot be advertised", base.ErrInvalid, cfg.Advertise)
@@ -73,8 +72,8 @@ func Start(cfg Config) (*Gossip, error) {
 // The slice must not be changed.
 func (g *Gossip) Members() []Member { return *g.members.Load() }
 
-// Changed returns a channel that has a value after Members has changed. Many changes may be
-// one value. There is one channel, for one receiver; it is never closed.
+// Changed returns a channel that receives a value after Members has changed. Several changes may be merged into one value.
+// All calls return the same channel, which supports one receiver and is never closed.
 func (g *Gossip) Changed() <-chan struct{} { return g.changed }
 
 // Offsets returns how far the clocks of other nodes are ahead of ours, by node id. The
@@ -91,8 +90,8 @@ func (g *Gossip) SetMeta(m Meta) {
 	}
 }
 
-// refreshLoop publishes changes of the metadata and keeps Members up to date: after each event of
-// memberlist, and at an interval for suspicions, which it has no event for.
+// refreshLoop publishes metadata changes and keeps Members up to date. It runs after each memberlist event, and also
+// periodically, because memberlist has no event for a suspicion.
 func (g *Gossip) refreshLoop() {
 	tick := time.NewTicker(probeInterval / 4)
 	defer tick.Stop()
@@ -108,19 +107,19 @@ func (g *Gossip) refreshLoop() {
 	}
 }
 
-// publish has memberlist spread the metadata if it has changed, unless the node has left: memberlist
-// drops such a node after a while, and would panic then.
+// publish makes memberlist broadcast the metadata if it has changed. It does nothing after Leave, because memberlist eventually
+// drops a node that has left, and an update would then panic.
 func (g *Gossip) publish() {
 	g.mu.Lock()
 	published := g.published
 	g.published = true
 	g.mu.Unlock()
 	if !published && !g.left.Load() {
-		_ = g.list.UpdateNode(time.Nanosecond) // queues the message, and gives up waiting for it
+		_ = g.list.UpdateNode(time.Nanosecond) // queues the broadcast without waiting for it
 	}
 }
 
-// refresh takes over memberlist's state.
+// refresh updates Members from memberlist's state.
 func (g *Gossip) refresh() {
 	nodes, err := g.readState()
 	if err != nil {
@@ -134,21 +133,20 @@ func (g *Gossip) refresh() {
 }
 
 const (
-	// minJoinInterval and maxJoinInterval bound the time between attempts to join seeds
-	// that are not members. It doubles.
+	// The interval between attempts to join missing seeds doubles from minJoinInterval to maxJoinInterval.
 	minJoinInterval = probeInterval / 5
 	maxJoinInterval = 5 * probeInterval
 	// maxTargets is how many addresses are tried at once.
 	maxTargets = 16
 )
 
-// joinLoop joins the seeds that are not members until Close. memberlist drops dead nodes after a
-// while, so the sides of a longer partition would not find one another again.
+// joinLoop keeps joining missing seeds until Close. memberlist eventually drops dead nodes, so without this loop the two sides
+// of a long partition would never find each other again.
 func (g *Gossip) joinLoop() {
 	for n := 0; ; n++ {
 		g.join(g.missingSeeds())
 		interval := backoff.Delay(minJoinInterval, maxJoinInterval, n)
-		random := interval/2 + backoff.FullJitter(interval) // all nodes may have been started at once
+		random := interval/2 + backoff.FullJitter(interval) // jitter, since all nodes may have started at once
 		select {
 		case <-time.After(random):
 		case <-g.done:
@@ -171,8 +169,8 @@ func (g *Gossip) missingSeeds() []string {
 	return missing[:min(len(missing), maxTargets)]
 }
 
-// join exchanges states with the nodes at the addresses, side by side: one that does not
-// answer takes the whole stream timeout. It reports whether any succeeded.
+// join exchanges states with the nodes at addrs, and reports whether any exchange succeeded. The exchanges run concurrently,
+// because an unresponsive node takes the whole stream timeout.
 func (g *Gossip) join(addrs []string) bool {
 	var joined atomic.Bool
 	var group sync.WaitGroup
@@ -187,13 +185,12 @@ func (g *Gossip) join(addrs []string) bool {
 	return joined.Load()
 }
 
-// Leave announces that this node leaves, so that the others do not count it as failed, and returns
-// when one of them knows, or if there are none. The node listens until Close, and is a member again
-// only after a start with a higher boot number. It must not be called after Close.
+// Leave announces that this node is leaving, so that the others do not count it as failed. It returns once one other member
+// knows, or at once if there are none. The node keeps listening until Close, and can rejoin only after a restart with a higher
+// boot number. Leave must not be called after Close.
 func (g *Gossip) Leave(ctx context.Context) error {
 	g.left.Store(true)
-	// memberlist waits until the message was sent often enough, which takes longer than to
-	// exchange states with a few members.
+	// Do not let memberlist wait for its repeated broadcasts. Exchanging states with a few members is faster.
 	_ = g.list.Leave(time.Nanosecond)
 	var addrs []string
 	for _, m := range g.Members() {
@@ -231,7 +228,7 @@ func (g *Gossip) Close() (err error) {
 	return err
 }
 
-// notify sends to a buffered channel that needs no more than one value.
+// notify signals a channel with a buffer of one, without blocking.
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

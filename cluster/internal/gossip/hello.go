@@ -18,16 +18,16 @@ const (
 
 const (
 	helloVersion = 1
-	// maxFrameBytes is what a UDP packet could have.
+	// maxFrameBytes is the frame size limit, which equals the maximum size of a UDP packet.
 	maxFrameBytes = 64 << 10
-	// maxHelloBytes holds the longest address.
+	// maxHelloBytes is large enough for a hello with the longest address.
 	maxHelloBytes = wire.FrameHeaderBytes + 8 + maxAddressBytes
 )
 
 // hello is the first frame of a connection.
 type hello struct {
 	kind byte
-	from string // of packets: where to answer
+	from string // the sender's advertised address; set only for frameHelloPackets
 }
 
 func (h hello) frame() []byte {
@@ -38,10 +38,10 @@ func (h hello) frame() []byte {
 	return finish(buf, h.kind)
 }
 
-// finish completes a frame, which is known to be short.
+// finish fills in the header of a frame that wire.BeginFrame has started.
 func finish(frame []byte, kind byte) []byte {
 	if err := wire.FinishFrame(frame, kind); err != nil {
-		panic(err) // a frame of a gigabyte
+		panic(err) // only possible for a frame of a gigabyte, and gossip frames are short
 	}
 	return frame
 }

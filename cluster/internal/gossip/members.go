@@ -20,14 +20,14 @@ import (
 // Member is a node that is alive or suspect.
 type Member struct {
 	ID      string
-	Addr    string // as it advertises it
+	Addr    string // the advertised address
 	Suspect bool   // it did not answer a probe, and has not refuted the suspicion yet
 	Meta    Meta
 
 	boot uint64
 }
 
-// nodeState is a node in the push/pull state of memberlist, as far as it is used here.
+// nodeState holds the fields that this package needs of a node in memberlist's push/pull state.
 type nodeState struct {
 	Name  string
 	Meta  []byte
@@ -35,7 +35,7 @@ type nodeState struct {
 }
 
 const (
-	// recorderName is the name of the recorder as a node. No member can have it.
+	// recorderName is the node name under which memberlist dials a recorder; see readState. No real member can have it.
 	recorderName = "\x00recorder"
 	// recorderTarget is the argument of memberlist.Join that leads to the recorder.
 	recorderTarget = recorderName + "/[::1]:1"
@@ -50,21 +50,21 @@ type recorder struct {
 // Write implements net.Conn.
 func (r *recorder) Write(p []byte) (int, error) { return r.written.Write(p) }
 
-// readState returns the nodes as memberlist has them. Its API does not return suspect nodes, but the
-// state that it exchanges with peers has them: so it is made to send that to a recorder.
+// readState returns all nodes that memberlist knows. memberlist's API does not reveal which nodes are suspect, but the state that
+// it exchanges with peers does. So readState makes memberlist join a fake peer, the recorder, and decodes what it sends.
 func (g *Gossip) readState() ([]nodeState, error) {
 	end, other := net.Pipe()
 	other.Close() // so that a read fails at once
 	r := &recorder{Conn: end}
 	g.recording.Lock()
 	g.transport.recorder = r
-	_, _ = g.list.Join([]string{recorderTarget}) // always fails, without an answer
+	_, _ = g.list.Join([]string{recorderTarget}) // always fails, because the recorder never responds
 	g.recording.Unlock()
 	state, _, err := memberlist.RemoveLabelHeaderFromPacket(r.written.Bytes())
 	if err != nil || len(state) == 0 {
 		return nil, errors.Join(err, errors.New("gossip: memberlist has not sent its state"))
 	}
-	decoder := codec.NewDecoderBytes(state[1:], &codec.MsgpackHandle{}) // behind the type of the message
+	decoder := codec.NewDecoderBytes(state[1:], &codec.MsgpackHandle{}) // skips the message type byte
 	var header struct{ Nodes int }
 	if err := decoder.Decode(&header); err != nil {
 		return nil, err
@@ -78,8 +78,8 @@ func (g *Gossip) readState() ([]nodeState, error) {
 	return nodes, nil
 }
 
-// membersOf returns the members among the nodes, ordered by id. Of several starts of a node
-// one that is not suspect counts, and among those the latest.
+// membersOf returns the live and suspect nodes, ordered by ID. If several starts of one node are listed, it prefers those that
+// are not suspect, and then the latest.
 func membersOf(nodes []nodeState) []Member {
 	byID := map[string]Member{}
 	for _, n := range nodes {
@@ -96,8 +96,8 @@ func membersOf(nodes []nodeState) []Member {
 	return slices.SortedFunc(maps.Values(byID), func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
 }
 
-// replaces reports whether a start of a node counts rather than another one. Two with the
-// same boot number run on copies of a data directory; any order does for them.
+// replaces reports whether m is preferred to other, another start of the same node. Two starts with the same boot number run on
+// copies of one data directory, and are ordered arbitrarily by address.
 func (m Member) replaces(other Member) bool {
 	if m.Suspect != other.Suspect {
 		return other.Suspect
@@ -138,21 +138,20 @@ func validAddress(addr string) bool {
 // placeholderPort is the port of every placeholder.
 const placeholderPort = 1
 
-// placeholder returns the IP address that stands for an advertised one. It is
-// of the unique local addresses, so that none that is in use is ever meant.
+// placeholder returns the fake IP address that represents an advertised address in memberlist. It is an IPv6 unique local
+// address, so that it does not collide with a real one.
 func placeholder(addr string) net.IP {
 	sum := sha256.Sum256([]byte(addr))
 	return append(net.IP{0xfd}, sum[:net.IPv6len-1]...)
 }
 
-// joinTarget returns the address for memberlist.Join that leads to addr, with
-// a name that has nothing but the address.
+// joinTarget returns the argument of memberlist.Join for connecting to addr. The node name in it contains only the address.
 func joinTarget(addr string) string {
 	return "@" + addr + "/" + net.JoinHostPort(placeholder(addr).String(), strconv.Itoa(placeholderPort))
 }
 
-// destination returns where to send what memberlist sends to a: the node and address in
-// the name. Without a name a is what a packet said about its sender.
+// destination returns the address to dial for a memberlist address, which normally comes from the node name. If there is no
+// name, memberlist is replying to a packet, and a.Addr is the address that the packet's sender advertised.
 func destination(a memberlist.Address) string {
 	if who, ok := parseName(a.Name); ok {
 		return mux.Target(who.id, who.addr)

@@ -6,21 +6,19 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// Meta is what a node publishes about itself. Others may see an old one.
+// Meta is the metadata that a node publishes about itself. Other nodes may see an outdated value.
 type Meta struct {
-	CatalogEpoch uint64 // the newest that the node knows of
-	Draining     bool   // it refuses to lead shards
-	Full         bool   // its disk takes no writes
-	RequestsFull bool   // request IDs take all the space that it allows them; only from cluster format 9 on
-	Withdrawn    bool   // its disk hangs, and other nodes lead all shards
-	Calls        uint16 // how many calls its callers make, see CallMeter
-	// Lacking is how many shards lack working copies, as the node that leads the catalog has counted them; 0 from
-	// others. Larger numbers than maxLacking travel as that.
+	CatalogEpoch uint64 // the epoch of the node's cached catalog
+	Draining     bool   // the node refuses to lead
+	Full         bool   // its disk is too full for writes
+	RequestsFull bool   // request IDs have used up their space on the node; set only from cluster format 9 on
+	Withdrawn    bool   // its disk hangs, and other nodes lead all its groups
+	Calls        uint16 // its call rate, as a level of CallMeter
+	// Lacking is the number of under-replicated shards. Only the leader of the catalog sets it. The encoding caps it at maxLacking.
 	Lacking uint16
 }
 
-// announcement is Meta with what cannot change while the node runs, as it
-// travels.
+// announcement is the wire form of Meta, together with the fields that are fixed while the node runs.
 //
 //	version  1 byte, metaVersion
 //	cluster  8 bytes, a hash of the cluster id
@@ -39,14 +37,14 @@ type announcement struct {
 
 const (
 	metaVersion = 1
-	// maxNodeIDBytes is what a data directory allows, too. An announcement stays well below
-	// the 512 bytes over which memberlist panics.
+	// maxNodeIDBytes matches the limit of a data directory's node ID. It keeps an announcement well below 512 bytes, above
+	// which memberlist panics.
 	maxNodeIDBytes = 128
 
 	lackingMark = 1 << 15
 	maxLacking  = lackingMark - 1
 
-	flagWithdrawn = 1 << 0 // the release 2142add accepts this bit, and neither sets nor reads it
+	flagWithdrawn = 1 << 0 // releases with formats up to 2 accept this bit, but neither set nor read it
 	flagDraining  = 1 << 1
 	flagFull      = 1 << 2
 	flagRequests  = 1 << 3
@@ -82,8 +80,8 @@ func (a *announcement) append(buf []byte) []byte {
 }
 
 // decodeAnnouncement reads what append wrote. Errors wrap wire.ErrMalformed.
-// A later version may append fields only together with a new number, which
-// this one refuses: it is not sent before all nodes understand it.
+// A later release may add fields only under a new version number, which this release rejects. It must therefore not send
+// that version until all nodes understand it.
 func decodeAnnouncement(buf []byte) (a announcement, err error) {
 	r := wire.NewReader(buf)
 	if v := r.Byte(); v != metaVersion {

@@ -18,15 +18,15 @@ import (
 const (
 	// observeInterval is the time between two rounds of an Observer, and the timeout of each.
 	observeInterval = time.Second
-	// observedAtOnce is how many members it asks in a round. One of them may be cut off from the others.
+	// observedAtOnce is how many members an Observer asks per round. It asks several because one may be partitioned from the rest.
 	observedAtOnce = 3
-	// observationAge is how long it keeps its list of members without an answer, which is about how long gossip would.
+	// observationAge is how long an Observer keeps its member list without any answer. Gossip would keep it for about as long.
 	observationAge = 5 * time.Second
 
 	descriptionVersion = 1
-	// maxDescribed bounds the members in a description. Restarted and removed nodes may linger beside the 200 of a cluster.
+	// maxDescribed bounds the members in a description. It exceeds the limit of 200 nodes because restarted and removed nodes linger.
 	maxDescribed = 1024
-	// maxAnnouncementBytes is the limit of memberlist.
+	// maxAnnouncementBytes is memberlist's size limit for node metadata.
 	maxAnnouncementBytes = 512
 )
 
@@ -86,8 +86,8 @@ type ObserverConfig struct {
 	Ask func(ctx context.Context, addr string) ([]byte, error)
 }
 
-// Observer stands in for a Gossip on a node that is no member, and asks members for what they know. Such nodes come and go faster
-// than memberlist would notice, and must not be able to make a member suspect. It is safe for concurrent use.
+// Observer replaces Gossip on a node without replicas, and polls members for their view. Such nodes come and go faster than
+// memberlist would notice, and must not be able to make a member suspect. An Observer is safe for concurrent use.
 type Observer struct {
 	cfg     ObserverConfig
 	clocks  clocks
@@ -138,7 +138,7 @@ func (o *Observer) round(ctx context.Context, sources []string) bool {
 		if d == nil {
 			continue
 		}
-		if all = append(all, *d); len(o.Members()) == 0 { // a node that has just started does not wait for a dead source
+		if all = append(all, *d); len(o.Members()) == 0 { // publish the first answer at once, without waiting for a dead source
 			o.publish(merge(all))
 		}
 	}
@@ -148,7 +148,7 @@ func (o *Observer) round(ctx context.Context, sources []string) bool {
 	return len(all) > 0
 }
 
-// ask returns nil if there is no valid answer.
+// ask requests the description of the member at addr, and records its clock. It returns nil if there is no valid answer.
 func (o *Observer) ask(ctx context.Context, addr string) *description {
 	began := time.Now()
 	buf, err := o.cfg.Ask(ctx, addr)
@@ -163,7 +163,8 @@ func (o *Observer) ask(ctx context.Context, addr string) *description {
 	return &d
 }
 
-// merge returns the members that any source knows, ordered by id. A node knows itself best, and is alive if any source says so.
+// merge returns the members that any description lists, ordered by ID. A member's entry about itself takes precedence.
+// Otherwise the member is alive if any description says so.
 func merge(all []description) []Member {
 	byID := map[string]Member{}
 	for _, d := range all {
@@ -194,10 +195,10 @@ func (o *Observer) Changed() <-chan struct{} { return o.changed }
 // Offsets is Gossip.Offsets.
 func (o *Observer) Offsets() map[string]Offset { return o.clocks.all() }
 
-// SetMeta does nothing, as no other node knows this one.
+// SetMeta does nothing, because an Observer publishes nothing.
 func (o *Observer) SetMeta(Meta) {}
 
-// Leave does nothing, for the same reason.
+// Leave does nothing, because an Observer is not a gossip member.
 func (o *Observer) Leave(context.Context) error { return nil }
 
 // Close stops the Observer. No goroutine is left when it returns.

@@ -17,8 +17,8 @@ const (
 	crcHeaderBytes = 5
 )
 
-// maxProbes is how many pings memberlist may be waiting for: its own, which is one at a time,
-// and those that it sends for others within a probe interval.
+// maxProbes bounds the pings that memberlist may be waiting for: one of its own, and the indirect pings that it has sent for
+// other nodes within a probe interval.
 const maxProbes = 256
 
 // sequence is the part of a ping and of its answer that matters here. memberlist numbers its
@@ -31,7 +31,7 @@ func pingNumber(packet []byte) uint32 {
 	if err == nil && len(buf) > crcHeaderBytes && buf[0] == crcMessage {
 		buf = buf[crcHeaderBytes:]
 	}
-	if len(buf) > 1 && buf[0] == compoundMessage { // a count, as many lengths of two bytes, and the messages
+	if len(buf) > 1 && buf[0] == compoundMessage { // skip the count and the two-byte lengths, up to the first message
 		buf = buf[min(2+2*int(buf[1]), len(buf)):]
 	}
 	var ping sequence
@@ -41,10 +41,10 @@ func pingNumber(packet []byte) uint32 {
 	return ping.SeqNo
 }
 
-// acknowledge answers the latest pings, in the name of the peers: memberlist cannot be stopped from
-// waiting for that, for up to eight probe intervals. No more may be sent.
+// acknowledge injects fake acknowledgments for the latest pings during shutdown. There is no other way to stop memberlist from
+// waiting for them, which can take eight probe intervals. The transport must already be refusing new packets.
 func (t *transport) acknowledge() {
-	timeout := time.After(time.Second) // memberlist reads packets, unless it has never started
+	timeout := time.After(time.Second) // in case memberlist never started, and does not read packets
 	for number := t.lastPing; number > 0 && t.lastPing-number < maxProbes; number-- {
 		var ack []byte
 		if err := codec.NewEncoderBytes(&ack, &codec.MsgpackHandle{}).Encode(sequence{number}); err != nil {

@@ -10,8 +10,7 @@ import (
 )
 
 const (
-	// queuedPackets is a few seconds of what memberlist sends to one peer.
-	// Older packets are of no use.
+	// queuedPackets is the capacity of a sender's queue, enough for a few seconds of traffic. Older packets would be useless.
 	queuedPackets = 256
 	// sendIdleTimeout is how long a connection is kept without a packet.
 	sendIdleTimeout = time.Minute
@@ -28,7 +27,7 @@ const (
 type sender struct {
 	t     *transport
 	addr  string
-	queue chan []byte // whole frames; filled under transport.mu
+	queue chan []byte // complete frames; senders to the channel hold transport.mu
 }
 
 // run sends until the transport is closed or there was no packet for a while.
@@ -48,7 +47,7 @@ func (s *sender) run() {
 				return
 			}
 			for len(s.queue) > 0 {
-				<-s.queue // too old
+				<-s.queue // drop the packets that went stale during the delay
 			}
 			failures++
 		case <-time.After(sendIdleTimeout):
@@ -61,7 +60,7 @@ func (s *sender) run() {
 	}
 }
 
-// remove ends the sender unless a packet was queued.
+// remove unregisters the sender unless a packet is queued, and reports whether it did.
 func (s *sender) remove() bool {
 	s.t.mu.Lock()
 	defer s.t.mu.Unlock()
@@ -74,7 +73,7 @@ func (s *sender) remove() bool {
 
 // send sends the frame and all that are queued until the connection breaks or is idle.
 func (s *sender) send(conn net.Conn, frame []byte) {
-	var unacknowledged atomic.Bool // and the connection has a read deadline
+	var unacknowledged atomic.Bool // true while an acknowledgment is due, and the read deadline is set
 	broken := make(chan struct{})
 	go func() {
 		defer close(broken)

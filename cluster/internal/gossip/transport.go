@@ -19,7 +19,7 @@ const (
 	// ioTimeout bounds opening a connection, its first frame, and a write. It is longer than
 	// a probe: whether a slow peer is alive is up to memberlist.
 	ioTimeout = 2 * time.Second
-	// maxSenders is to how many nodes packets are sent at a time. Packets to others are lost.
+	// maxSenders bounds the number of destinations at a time. Packets to further destinations are dropped.
 	maxSenders = 1024
 )
 
@@ -36,14 +36,14 @@ func (a address) String() string { return string(a) }
 type transport struct {
 	network   mux.Network
 	advertise string
-	label     string    // of the cluster, in front of each packet
+	label     string    // the cluster ID, which memberlist puts in front of each packet
 	recorder  *recorder // see Gossip.readState
 
 	packets chan *memberlist.Packet
 	streams chan net.Conn
-	ctx     context.Context // ends with close
+	ctx     context.Context // canceled by close
 	cancel  context.CancelFunc
-	stop    func()         // of Network.Serve
+	stop    func()         // stops Network.Serve
 	workers sync.WaitGroup // senders
 
 	mu       sync.Mutex         // protects what follows
@@ -67,11 +67,10 @@ func newTransport(cfg *Config) (*transport, error) {
 	return t, nil
 }
 
-// close ends all connections, and the probes that memberlist waits for. memberlist has to be
-// running still.
+// close closes all connections, and acknowledges memberlist's pending probes. memberlist must still be running.
 func (t *transport) close() {
 	t.mu.Lock()
-	t.cancel() // no sender is started any more
+	t.cancel() // under mu, so that no new sender can start
 	t.mu.Unlock()
 	t.stop()
 	t.workers.Wait()
@@ -136,7 +135,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.dial(destination(a), timeout, hello{kind: frameHelloStream})
 }
 
-// dial opens a connection, which ends with the transport, and says what it is for.
+// dial opens a connection and sends its hello. The connection is closed when the transport closes.
 func (t *transport) dial(addr string, timeout time.Duration, h hello) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
@@ -175,8 +174,8 @@ func (t *transport) handle(conn net.Conn) {
 	case err != nil:
 	case h.kind == frameHelloPackets:
 		t.receive(conn, address(h.from))
-	default: // memberlist sets deadlines, and close ends the connection
-		closed, cancel := context.WithCancel(context.Background()) // not t.ctx: close waits for memberlist's goroutine
+	default: // a stream, on which memberlist sets its own deadlines
+		closed, cancel := context.WithCancel(context.Background()) // not t.ctx, so that close waits until memberlist is done
 		defer cancel()
 		select {
 		case t.streams <- &closeHook{Conn: conn, closed: cancel}:
@@ -212,7 +211,7 @@ func (t *transport) receive(conn net.Conn, from net.Addr) {
 			return
 		}
 		if buffer.Buffered() > 0 {
-			continue // one acknowledgement for all that has come
+			continue // acknowledge all buffered packets at once
 		}
 		_ = conn.SetWriteDeadline(time.Now().Add(ioTimeout))
 		if _, err := conn.Write(ack); err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// AskEach asks nodes side by side, and returns the answers that have come before a timeout.
+// AskEach calls ask for all nodes concurrently, and returns the successful answers that arrive within timeout, by node.
 func AskEach[T any](ctx context.Context, timeout time.Duration, nodes []string, ask func(ctx context.Context, node string) (T, error)) map[string]T {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -29,8 +29,9 @@ func AskEach[T any](ctx context.Context, timeout time.Duration, nodes []string, 
 	return answers
 }
 
-// AskTwice repeats a request that got no answer, after the longest pause of a Pool: a connection may have broken just then, or the node
-// has just come back. ask has to be idempotent. mayLive says whether the wait is worth its time.
+// AskTwice calls ask, and retries once if there was no answer. A connection may just have broken, or the node may just have
+// restarted. The retry waits out the Pool's longest reconnect backoff. ask must be idempotent. If mayLive is false, the node is
+// known to be down, and there is no retry.
 func AskTwice[T any](ctx context.Context, mayLive bool, ask func() (T, error)) (T, error) {
 	answer, err := ask()
 	first, unanswered := errors.AsType[*CallError](err)

@@ -13,36 +13,36 @@ import (
 	"github.com/distributedcache/cache/internal/mux"
 )
 
-// clientChannel is the client's end of a channel: a stream of calls, one for long
-// responses, and more for answers in pieces. They end together.
+// clientChannel is the client's end of a channel. It has one stream for calls, one for long responses, and one for each
+// streamed response (see role). All of them are closed together.
 type clientChannel struct {
 	endpoint *endpoint
 	cfg      *Config
 	ctx      context.Context
-	end      context.CancelCauseFunc // of all streams
+	end      context.CancelCauseFunc // closes all streams
 	born     time.Time
 
-	token                   uint64 // names the channel
-	maxMessage, maxInFlight int    // of both sides the lower limit
+	token                   uint64 // identifies the channel when further streams connect
+	maxMessage, maxInFlight int    // the lower of the client's and the server's limits
 
 	// mu protects what follows.
 	mu      sync.Mutex
 	out     sendQueue
 	calls   map[uint64]*call // nil once the channel has ended
 	lastID  uint64
-	streams int       // of pieces, in use
-	idle    []*stream // of pieces
+	streams int       // number of rolePieces streams in use
+	idle    []*stream // rolePieces streams that can be reused
 	lastUse time.Time
-	renewAt time.Time // when another one is opened in its place
-	retired bool      // takes no new calls
+	renewAt time.Time // when to open a replacement channel
+	retired bool      // the channel accepts no new calls
 }
 
 // call is one call that waits for its response. The goroutine that removes it
 // from clientChannel.calls completes it.
 type call struct {
-	done  chan struct{} // one slot
-	long  bool          // the request is
-	parts assembly      // of a long response
+	done  chan struct{} // buffered; receives one value on completion
+	long  bool          // the request is longer than dataBytes
+	parts assembly      // collects a long response
 	reply []byte
 	err   error
 }
@@ -61,7 +61,7 @@ func dial(ctx context.Context, e *endpoint) (*clientChannel, error) {
 		s.end(err)
 		return nil, err
 	}
-	e.pool.wg.Go(func() { s.run(calls) }) // safe while the pool closes: this goroutine is one of wg
+	e.pool.wg.Go(func() { s.run(calls) }) // safe while the pool closes, because wg also counts the calling goroutine
 	return s, nil
 }
 
@@ -81,7 +81,7 @@ func (s *clientChannel) connect(ctx context.Context) (*stream, error) {
 	return calls, err
 }
 
-// receiveLong opens the stream of long responses, and reads it. Until then these come on the stream of calls.
+// receiveLong opens and reads the stream for long responses. Until it is open, long responses arrive on the stream of calls.
 func (s *clientChannel) receiveLong() {
 	long, err := s.open(s.ctx, roleLong)
 	if err == nil {
@@ -90,7 +90,7 @@ func (s *clientChannel) receiveLong() {
 	s.end(err) // it is unknown which responses were lost
 }
 
-// handleSettings takes in the first frames of the server.
+// handleSettings processes the server's first frames.
 func (s *clientChannel) handleSettings(f frame) error {
 	switch {
 	case f.kind == frameSettings && f.id > 0 && f.size > 0:
@@ -122,7 +122,7 @@ func (s *clientChannel) open(ctx context.Context, r role) (*stream, error) {
 	return stream, err
 }
 
-// run serves the channel until it ends, and then answers the calls that are left.
+// run serves the channel until it ends, and then fails the remaining calls.
 func (s *clientChannel) run(calls *stream) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.end(receive(calls, s.handle)) })
@@ -138,7 +138,7 @@ func (s *clientChannel) run(calls *stream) {
 	for id, c := range left {
 		c.err = &CallError{Addr: s.endpoint.addr, Sent: s.out.sentLocked(id), Err: err}
 	}
-	s.out.frames, s.out.long = nil, nil // the callers own their requests again
+	s.out.frames, s.out.long = nil, nil // release the request buffers, which their callers own
 	s.mu.Unlock()
 	for _, c := range left {
 		c.done <- struct{}{}
@@ -163,6 +163,7 @@ func (s *clientChannel) watch() {
 	}
 }
 
+// tick sends a ping, closes one surplus idle stream, and retires or replaces the channel if it is too old or unused.
 func (s *clientChannel) tick(now time.Time) {
 	s.mu.Lock()
 	s.out.pushLocked(frame{kind: framePing, id: 1})
@@ -175,7 +176,7 @@ func (s *clientChannel) tick(now time.Time) {
 	if node, _ := mux.SplitTarget(s.endpoint.addr); node == "" && s.cfg.AnyNodeAge > 0 && age >= s.cfg.AnyNodeAge {
 		s.retired = true
 	}
-	end := s.retired && (!busy || age >= 2*maxConnAge && s.streams == 0) // a backup of a shard may take hours
+	end := s.retired && (!busy || age >= 2*maxConnAge && s.streams == 0) // open streams keep the channel: a backup may take hours
 	renew := !s.retired && !now.Before(s.renewAt)
 	if renew {
 		s.renewAt = now.Add(maxConnAge / renewals)
@@ -196,17 +197,17 @@ func (s *clientChannel) tick(now time.Time) {
 	}
 }
 
-// keptStreams is how many idle streams a channel keeps for long. Each takes one of the connections that the peer accepts.
+// keptStreams is how many idle streams a channel keeps open. Each counts against the peer's connection limit.
 const keptStreams = 2
 
-// maxConnAge is the age at which another channel is opened in the place of one, so that new certificates take
-// effect. If none can be opened, the old one takes calls for as long again. Streams stay until they end.
+// maxConnAge is the age at which a channel is replaced, so that renewed certificates take effect. If no replacement can be opened,
+// the old channel accepts calls until it is twice as old. Streamed responses in progress are never interrupted.
 const maxConnAge = time.Hour
 
-// renewals is how often another connection is tried in the place of one that has maxConnAge.
+// renewals is the number of attempts, spread over maxConnAge, to open a replacement for an old channel.
 const renewals = 60
 
-// retire ends the channel once its calls have ended.
+// retire makes the channel refuse new calls. The channel closes once its pending calls have finished.
 func (s *clientChannel) retire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -242,7 +243,7 @@ func (s *clientChannel) call(ctx context.Context, method uint8, request []byte) 
 		if sent, ok := s.abandon(id); ok {
 			return nil, &CallError{Addr: s.endpoint.addr, Sent: sent, Err: context.Cause(ctx)}
 		}
-		<-c.done // it is being answered
+		<-c.done // the response is just being delivered
 	}
 	return c.reply, c.err
 }
@@ -264,8 +265,7 @@ func (s *clientChannel) start(c *call, request frame) (id uint64, err error) {
 	return s.lastID, nil
 }
 
-// abandon withdraws a call, unless its response is being handled. sent tells whether
-// the peer may execute it all the same.
+// abandon cancels a call. ok is false if the call is already being completed. sent reports whether the peer may still execute it.
 func (s *clientChannel) abandon(id uint64) (sent, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -278,7 +278,7 @@ func (s *clientChannel) abandon(id uint64) (sent, ok bool) {
 	return sent, true
 }
 
-// handle takes in a frame of the server.
+// handle processes a frame from the server.
 func (s *clientChannel) handle(f frame) error {
 	if f.kind == framePong {
 		return nil
@@ -296,7 +296,7 @@ func (s *clientChannel) handle(f frame) error {
 	default:
 		return fmt.Errorf("%w: frame kind %d from a server", wire.ErrMalformed, f.kind)
 	}
-	if c == nil { // abandoned
+	if c == nil { // the call was abandoned
 		return nil
 	}
 	switch f.kind {
@@ -315,7 +315,7 @@ func (s *clientChannel) handle(f frame) error {
 	}
 	if complete {
 		delete(s.calls, f.id)
-		if c.long && !s.out.sentLocked(f.id) { // the peer has refused it
+		if c.long && !s.out.sentLocked(f.id) { // the peer refused the request before all of it was sent
 			s.out.withdrawLocked(f.id)
 		}
 		c.done <- struct{}{}
@@ -323,7 +323,7 @@ func (s *clientChannel) handle(f frame) error {
 	return err
 }
 
-// begin returns a stream for pieces.
+// begin returns an idle or new stream for a streamed response.
 func (s *clientChannel) begin(ctx context.Context) (*stream, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -349,7 +349,7 @@ func (s *clientChannel) begin(ctx context.Context) (*stream, error) {
 	return opened, nil
 }
 
-// finish takes a stream back, whose last answer is complete or not.
+// finish releases a stream from begin. The stream is kept for reuse only if its response was read completely.
 func (s *clientChannel) finish(used *stream, complete bool) {
 	if !complete {
 		used.close()
@@ -362,7 +362,7 @@ func (s *clientChannel) finish(used *stream, complete bool) {
 	}
 }
 
-// stream asks for an answer in pieces and passes them on.
+// stream sends a request with a streamed response, and calls yield for each piece.
 func (s *clientChannel) stream(ctx context.Context, method uint8, request []byte, yield func([]byte) error) error {
 	pieces, err := s.begin(ctx)
 	if err != nil {

@@ -17,10 +17,10 @@ import (
 	"github.com/distributedcache/cache/internal/mux"
 )
 
-// ClusterNetwork is a Network that refuses connections from nodes of other clusters. A node that has
-// lost its disk may have founded another cluster at its address, with replicas of the same numbers,
-// which must not get messages of the old one. So each connection begins with the tag of the cluster of
-// the node that opens it: a hash of the cluster id, 8 bytes, 0 for a node that is in no cluster yet.
+// ClusterNetwork is a Network that refuses connections from nodes of other clusters. A node that has lost its disk may have
+// bootstrapped another cluster at the same address, with the same replica IDs, and must not receive the old cluster's messages.
+// Each connection therefore starts with the dialing node's cluster tag: an 8-byte hash of its cluster ID, or 0 if it has no
+// cluster yet.
 type ClusterNetwork struct {
 	mux.Network
 	Logger *slog.Logger
@@ -29,22 +29,22 @@ type ClusterNetwork struct {
 	refused atomic.Int64 // when a connection was refused last, in Unix seconds
 }
 
-// errOtherCluster is what a refused node is told.
+// errOtherCluster is the refusal that is sent to a node of another cluster.
 var errOtherCluster = fmt.Errorf("%w: %s", base.ErrInvalid, base.OfAnotherCluster)
 
 // ErrOtherCluster is the cause of a CallError if the node at the address belongs to another cluster.
 var ErrOtherCluster = errors.New(base.OfAnotherCluster)
 
-// refusalError returns the cause of a CallError for the reason that a node has sent with Refuse. That is no answer to a call,
-// so the cause does not match the sentinel of the reason.
+// refusalError converts the reason that a node sent with Refuse into the cause of a CallError. A refusal is not a handler's
+// response, so the result matches base.ErrUnavailable, and not the reason's own sentinel.
 func refusalError(reason error) error {
-	if errors.Is(reason, base.ErrInvalid) { // as only errOtherCluster is
+	if errors.Is(reason, base.ErrInvalid) { // errOtherCluster is the only refusal that wraps ErrInvalid
 		return fmt.Errorf("%w: %w", base.ErrUnavailable, ErrOtherCluster)
 	}
 	return fmt.Errorf("%w: %v", base.ErrUnavailable, reason)
 }
 
-// errNoCluster is what members are told by a node that is about to join, such as one with a new disk.
+// errNoCluster is the refusal that a node sends to members before it has joined, for example after its disk was replaced.
 var errNoCluster = fmt.Errorf("%w: the node at this address has not joined a cluster yet", base.ErrUnavailable)
 
 // refusalLogInterval is the least time between log lines, in seconds: refused nodes try again at once.
@@ -53,7 +53,7 @@ const refusalLogInterval = 10
 // tagTimeout bounds the wait for the tag of a connection.
 const tagTimeout = 5 * time.Second
 
-// SetCluster sets the cluster of this node; "" is none.
+// SetCluster sets the ID of this node's cluster. An empty ID is ignored.
 func (n *ClusterNetwork) SetCluster(cluster string) {
 	if cluster != "" {
 		n.tag.Store(xxhash.Sum64String(cluster) | 1)

@@ -9,20 +9,18 @@ import (
 	"github.com/distributedcache/cache/internal/mux"
 )
 
-// Kind is the kind of the connections between nodes that carry requests.
+// Kind is the mux connection kind for requests between nodes.
 const Kind = mux.KindCalls
 
 // Handler answers the requests of other nodes. It is called from several
 // goroutines at once, and defines the method numbers.
 type Handler interface {
-	// Serve answers one request. ctx carries the caller's deadline and ends
-	// when the caller gives up or is gone, and at the latest when Serve
-	// returns. The answer belongs to the server from then on.
+	// Serve answers one request. ctx has the caller's deadline. It is canceled when the caller gives up or disconnects, and at
+	// the latest when Serve returns. The server takes ownership of the returned slice.
 	Serve(ctx context.Context, method uint8, request []byte) ([]byte, error)
-	// Stream answers in pieces. send copies the piece, and blocks while the
-	// caller is slower; once it fails it fails for ever. A piece has at most
-	// MaxMessageBytes; 64 to 256 KiB are a good size. The rest is as with
-	// Serve.
+	// Stream answers a request with a sequence of pieces. send copies the piece, and blocks while the caller is not keeping up.
+	// Once send has failed, all later calls fail too. A piece may have up to MaxMessageBytes, and 64 to 256 KiB works well.
+	// ctx behaves as in Serve.
 	Stream(ctx context.Context, method uint8, request []byte, send func(piece []byte) error) error
 }
 
@@ -30,42 +28,39 @@ type Handler interface {
 // with room to spare.
 const DefaultMaxMessageBytes = 24 << 20
 
-// Config is what a Pool and a Server need to know. It should be the same on
-// all nodes. Zero values stand for the defaults.
+// Config configures a Pool or a Server. It should be the same on all nodes. Zero values select the defaults.
 type Config struct {
 	Network mux.Network
 	Logger  *slog.Logger // nil discards
 
 	// MaxMessageBytes limits a request, an answer and a piece of a stream.
 	MaxMessageBytes int
-	// MaxInFlight limits the calls that wait for an answer of one peer, and
-	// on the serving side those that one connection has running: 1024, which is
-	// several times what saturates a node.
+	// MaxInFlight limits a client's pending calls to one peer, and the calls that a server runs for one connection.
+	// The default is 1024, several times what saturates a node.
 	MaxInFlight int
-	// Concurrency limits the handlers that a server runs at once for calls: 4096.
-	// They mostly wait, for the raft log or for other nodes.
+	// Concurrency limits the call handlers that a server runs at once. The default is 4096, since handlers mostly wait for the
+	// Raft log or for other nodes.
 	Concurrency int
-	// MaxStreams limits the answers in pieces that a pool gets from one peer at
-	// once, as each may hold a snapshot of the store open: 64. A server gives four
-	// times as many in all.
+	// MaxStreams limits a pool's concurrent streamed responses from one peer, since each may keep a store snapshot open.
+	// The default is 64. A server allows four times as many in total.
 	MaxStreams int
-	// MaxPeers limits the addresses that a pool remembers: 1024.
+	// MaxPeers limits the addresses that a pool remembers. The default is 1024.
 	MaxPeers int
 
-	// DialTimeout bounds the opening of a channel, handshakes included: 1 s.
+	// DialTimeout bounds the opening of a channel, including handshakes. The default is 1 s.
 	DialTimeout time.Duration
-	// Heartbeat is how often a channel is checked: 400 ms.
+	// Heartbeat is how often a channel is pinged. The default is 400 ms.
 	Heartbeat time.Duration
-	// DeadAfter is how long a peer may send nothing before the channel ends: 1.5 s.
-	// With less than three heartbeats a short pause of a process would end channels.
+	// DeadAfter is how long a peer may be silent before its channel is closed. The default is 1.5 s. With less than three
+	// heartbeats, a short process pause would close channels.
 	DeadAfter time.Duration
-	// IdleTimeout is how long a channel without calls stays open: 5 minutes.
+	// IdleTimeout is how long a channel without calls stays open. The default is 5 minutes.
 	IdleTimeout time.Duration
-	// AnyNodeAge ends a channel to an address that is no mux.Target, since it may lead to the wrong node. 0 is no such limit.
+	// AnyNodeAge limits the lifetime of a channel to a plain address, one without the node ID of a mux.Target, because the name
+	// may later resolve to another node. 0 means no limit.
 	AnyNodeAge time.Duration
-	// MaxBackoff bounds the pause after a failure to connect, in which all
-	// calls fail at once: 200 ms. After a partition a node has to be reached again as
-	// fast as raft reaches it, or it leads shards that others cannot use.
+	// MaxBackoff bounds the pause after a failed connection attempt, during which calls fail immediately. The default is 200 ms.
+	// After a partition, calls must reach a node as soon as Raft does. Otherwise it could lead shards that others cannot use.
 	MaxBackoff time.Duration
 }
 

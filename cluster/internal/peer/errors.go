@@ -33,7 +33,7 @@ func (e *CallError) Error() string {
 // Unwrap returns an error that matches base.ErrUnavailable and the cause.
 func (e *CallError) Unwrap() error { return base.OfKind(base.ErrUnavailable, e.Err) }
 
-// Causes of a CallError. They do not leave the package but in one.
+// Causes of a CallError. Other packages see them only wrapped.
 var (
 	errEnded    = errors.New("connection was closed")
 	errRetired  = errors.New("connection accepts no more calls")
@@ -42,13 +42,13 @@ var (
 	errExpired  = errors.New("caller gave up before the request was started")
 )
 
-// retryAfter is the advice to a refused caller: about as long as a burst takes.
+// retryAfter is the delay suggested to a refused caller. It is about the length of a burst of requests.
 const retryAfter = 20 * time.Millisecond
 
-// busyOp tells the limits of this package from an ErrOverloaded of a handler.
+// busyOp is the Op of errBusy's errors. It distinguishes this package's limits from a handler's own ErrOverloaded.
 const busyOp = "call"
 
-// errBusy refuses a request that has met a limit before its handler was called.
+// errBusy returns the error for a request that hit a limit before its handler was called.
 func errBusy(why string) error {
 	return &base.Error{
 		Op: busyOp, Shard: -1, Outcome: base.OutcomeNotApplied, RetryAfter: retryAfter,
@@ -56,7 +56,7 @@ func errBusy(why string) error {
 	}
 }
 
-// WhenFree calls send until no limit on concurrent calls or streams refuses it, for at most longest.
+// WhenFree calls send, and retries for up to longest while it is refused by a limit on concurrent calls or streams.
 func WhenFree(ctx context.Context, longest time.Duration, send func() error) error {
 	for began := time.Now(); ; {
 		err := send()
@@ -76,10 +76,10 @@ func WhenFree(ctx context.Context, longest time.Duration, send func() error) err
 func remoteFailure(body []byte) error {
 	err, fault := base.DecodeError(body)
 	if fault != nil {
-		// The call failed, but it may have been applied.
+		// The error cannot be decoded, so the outcome of the call is unknown.
 		return &base.RemoteError{Sentinel: base.ErrIndeterminate, Text: fault.Error()}
 	}
-	if errors.Is(err, base.ErrClosed) { // the peer, not the cache of the caller
+	if errors.Is(err, base.ErrClosed) { // the peer is closed, which must not look as if the caller's cache were
 		return base.OfKind(base.ErrUnavailable, err)
 	}
 	return err

@@ -11,10 +11,11 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// Links sends requests to other nodes by their names. Requests to a node that this one does not reach although others do go
-// through another node. Meanwhile this node does not lead: the leader should be one that all reach.
+// Links sends requests to other nodes by node ID, and works around broken network links. If this node cannot reach a node that
+// others can reach, it relays requests through one of them. Such a route is called a detour. Package cluster makes a node with
+// a detour refuse to lead, since a leader should be reachable by all.
 type Links struct {
-	Doubted chan string // nodes that have not answered; buffered, the rest is Doubted again with the next request
+	Doubted chan string // nodes whose link needs a Check; if it is full, a later failed request reports the node again
 
 	self    string
 	pool    *Pool
@@ -27,30 +28,30 @@ type Links struct {
 
 // LinkMethods are the numbers of the methods that Links needs.
 type LinkMethods struct {
-	Relay, RelayStream uint8 // of a Relayed request
-	Probe              uint8 // that each node answers at once, without a request
-	Stream             uint8 // that a RelayStream passes on
+	Relay, RelayStream uint8 // the methods that carry a Relayed request, as a call and as a stream
+	Probe              uint8 // a method with an empty request, which every node answers immediately
+	Stream             uint8 // the stream method to which a RelayStream request is forwarded
 }
 
-// detour is how a node is reached to which the link is cut.
+// detour is the route to a node whose direct link is broken.
 type detour struct {
-	through string // the node that reaches it
+	through string // the node that relays the requests
 	since   time.Time
 }
 
 const (
-	// maxDetours is how many nodes are tried to get around a cut link.
+	// maxDetours is how many relays are tried for a broken link.
 	maxDetours = 3
 	// probeTimeout is long enough for the answer to a Probe.
 	probeTimeout = 800 * time.Millisecond
 )
 
-// NewLinks returns the links of the node self, which all work. address returns where a node is reached.
+// NewLinks returns the Links of the node self, initially without detours. address returns the address of a node.
 func NewLinks(self string, pool *Pool, address func(node string) (string, error), methods LinkMethods) *Links {
 	return &Links{self: self, pool: pool, address: address, methods: methods, Doubted: make(chan string, 16), detours: map[string]detour{}}
 }
 
-// Call has a node answer a request. addr is where the node is reached if its link is not cut.
+// Call sends a request to node, directly at addr, or through a relay if the link is broken.
 func (l *Links) Call(ctx context.Context, node, addr string, method uint8, request []byte) ([]byte, error) {
 	if through := l.Detour(node); through != "" {
 		return l.relay(ctx, through, node, method, request)
@@ -60,7 +61,7 @@ func (l *Links) Call(ctx context.Context, node, addr string, method uint8, reque
 	return answer, err
 }
 
-// Stream is Call for an answer in pieces, such as that of a scan.
+// Stream is like Call for a streamed response, such as that of a scan.
 func (l *Links) Stream(ctx context.Context, node, addr string, request []byte, yield func(piece []byte) error) error {
 	method := l.methods.Stream
 	if through := l.Detour(node); through != "" {
@@ -76,7 +77,7 @@ func (l *Links) Stream(ctx context.Context, node, addr string, request []byte, y
 	return err
 }
 
-// doubtAfter has a node checked if it did not answer a request.
+// doubtAfter calls Doubt if err shows that node did not answer.
 func (l *Links) doubtAfter(node string, err error) {
 	var silent *CallError
 	if errors.As(err, &silent) && !errors.Is(err, context.Canceled) {
@@ -84,7 +85,7 @@ func (l *Links) doubtAfter(node string, err error) {
 	}
 }
 
-// relay has a node pass a request on to another one.
+// relay sends a request to node by way of the node through.
 func (l *Links) relay(ctx context.Context, through, node string, method uint8, request []byte) ([]byte, error) {
 	addr, err := l.address(through)
 	if err != nil {
@@ -94,7 +95,7 @@ func (l *Links) relay(ctx context.Context, through, node string, method uint8, r
 	return l.pool.Call(ctx, addr, l.methods.Relay, q.Append(nil))
 }
 
-// Pass passes a request on to the node that it is for.
+// Pass forwards a relayed request to its destination.
 func (l *Links) Pass(ctx context.Context, q *Relayed) ([]byte, error) {
 	addr, err := l.address(q.To)
 	if err != nil {
@@ -102,7 +103,7 @@ func (l *Links) Pass(ctx context.Context, q *Relayed) ([]byte, error) {
 	}
 	q.Last = true
 	answer, err := l.pool.Call(ctx, addr, l.methods.Relay, q.Append(nil))
-	if silent, ok := errors.AsType[*CallError](err); ok { // the sender cannot see whether the request got further than this node
+	if silent, ok := errors.AsType[*CallError](err); ok { // tell the sender whether the request may have reached its destination
 		e := &base.Error{Outcome: base.OutcomeNotApplied, Err: fmt.Errorf("%w: node %s did not respond to %s: %w", base.ErrUnavailable, q.To, l.self, err)}
 		if silent.Sent {
 			e.Outcome = base.OutcomeUnknown
@@ -112,7 +113,7 @@ func (l *Links) Pass(ctx context.Context, q *Relayed) ([]byte, error) {
 	return answer, err
 }
 
-// PassStream passes a Relayed request on whose answer comes in pieces. It holds one piece at a time.
+// PassStream forwards a relayed request with a streamed response. It buffers one piece at a time.
 func (l *Links) PassStream(ctx context.Context, request []byte, send func(piece []byte) error) error {
 	q, err := DecodeRelayed(request)
 	if err != nil {
@@ -125,7 +126,7 @@ func (l *Links) PassStream(ctx context.Context, request []byte, send func(piece 
 	return l.pool.Stream(ctx, addr, l.methods.Stream, q.Body, send)
 }
 
-// Check finds out whether a node is reached at an address, and if only others reach it, through which.
+// Check probes node at addr. If that fails, it tries the first of the others as relays. It records the resulting detour, if any.
 func (l *Links) Check(ctx context.Context, node, addr string, others []string) {
 	answers := func(ask func(context.Context) ([]byte, error)) bool {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -137,7 +138,7 @@ func (l *Links) Check(ctx context.Context, node, addr string, others []string) {
 		l.Set(node, "")
 		return
 	}
-	if now := l.Detour(node); now != "" { // as long as it works
+	if now := l.Detour(node); now != "" { // prefer the current relay while it works
 		others = append([]string{now}, others...)
 	}
 	for _, through := range others[:min(len(others), maxDetours)] {
@@ -149,7 +150,7 @@ func (l *Links) Check(ctx context.Context, node, addr string, others []string) {
 	l.Set(node, "") // the node is down
 }
 
-// Doubt has a node checked that did not answer.
+// Doubt reports on Doubted that node did not answer, so that its link gets checked.
 func (l *Links) Doubt(node string) {
 	select {
 	case l.Doubted <- node:
@@ -157,14 +158,14 @@ func (l *Links) Doubt(node string) {
 	}
 }
 
-// Detour returns the node through which another one is reached, "" if the way is direct.
+// Detour returns the relay through which node is reached, or "" if the link is direct.
 func (l *Links) Detour(node string) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.detours[node].through
 }
 
-// Set records the detour to a node, "" for none.
+// Set records that node is reached through the given relay, or directly if through is "".
 func (l *Links) Set(node, through string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -179,7 +180,7 @@ func (l *Links) Set(node, through string) {
 	l.detours[node] = detour{through, now.since}
 }
 
-// Cut returns the nodes to which the link has been cut for at least that long, and through which they are reached.
+// Cut returns the nodes whose link has been broken for at least the given time, each mapped to its relay.
 func (l *Links) Cut(least time.Duration) map[string]string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -198,12 +199,12 @@ const maxRelayNodeBytes = 128
 // Relayed is a request that a node passes on to another one.
 type Relayed struct {
 	From, To string // node ids
-	Last     bool   // it goes to To itself, not to a node in between
+	Last     bool   // this is the final hop, from the relay to To
 	Method   uint8
 	Body     []byte
 }
 
-// relayVersion is the version of the form of a Relayed, its first byte.
+// relayVersion is the first byte of an encoded Relayed.
 const relayVersion = 1
 
 // Append appends version, from, to, last, method, body.

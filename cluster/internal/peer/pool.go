@@ -18,21 +18,20 @@ type Pool struct {
 	ctx    context.Context // ends with the pool
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup
-	calls  sync.Pool // of *call, to be used again
+	calls  sync.Pool // reusable *call values
 
 	// mu protects what follows, and the state of the endpoints.
 	mu        sync.RWMutex
 	endpoints map[string]*endpoint // nil once the pool is closed
 }
 
-// endpoint is what a pool knows of one address. Pool.mu protects what follows
-// current.
+// endpoint is a pool's state for one address. Pool.mu protects the fields after current.
 type endpoint struct {
 	pool     *Pool
 	addr     string
 	current  atomic.Pointer[clientChannel] // takes the calls; nil if there is none
-	attempt  *attempt                      // to connect, under way
-	failures int                           // in a row
+	attempt  *attempt                      // the connection attempt in progress, or nil
+	failures int                           // consecutive connection failures
 	retryAt  time.Time
 	lastErr  error
 }
@@ -50,8 +49,7 @@ func NewPool(cfg Config) *Pool {
 	return p
 }
 
-// Close closes all connections and answers all waiting calls. Later calls fail
-// with base.ErrClosed.
+// Close closes all connections and fails all pending calls. Later calls fail with base.ErrClosed.
 func (p *Pool) Close() {
 	p.mu.Lock()
 	p.endpoints = nil
@@ -60,14 +58,12 @@ func (p *Pool) Close() {
 	p.wg.Wait()
 }
 
-// Call has the node at addr answer a request, which must not change until Call
-// returns. The answer belongs to the caller. When ctx ends, Call returns at
-// once and the handler's context is cancelled.
+// Call sends a request to the node at addr, and returns the response, which the caller owns. request must not be modified until
+// Call returns. When ctx is done, Call returns immediately, and the handler's context is canceled.
 //
-// What the handler answered as an error comes back matching the same sentinel.
-// A *CallError says that there was no answer, and whether the request may have
-// been executed. base.ErrOverloaded, from either side, says that it was not;
-// base.ErrTooLarge that the request exceeds MaxMessageBytes.
+// A handler's error is returned with the same sentinel. A *CallError means that there was no response, and tells whether the
+// request may have been executed. base.ErrOverloaded, from either side, means that it was not executed. base.ErrTooLarge means
+// that the request exceeds MaxMessageBytes.
 func (p *Pool) Call(ctx context.Context, addr string, method uint8, request []byte) (reply []byte, err error) {
 	err = p.with(ctx, addr, len(request), func(s *clientChannel) (err error) {
 		reply, err = s.call(ctx, method, request)
@@ -76,8 +72,9 @@ func (p *Pool) Call(ctx context.Context, addr string, method uint8, request []by
 	return reply, err
 }
 
-// Probe is Call for a caller that takes a failure for the absence of the node. Neither the pause after an earlier failure nor an old
-// connection that breaks shows that, so Probe connects anew. The request has to be idempotent.
+// Probe is like Call, for a caller that treats a failure as proof that the node is absent. Neither the backoff after an earlier
+// failure nor a stale connection proves that, so Probe skips the backoff, and retries once if a sent request gets no response.
+// The request must be idempotent.
 func (p *Pool) Probe(ctx context.Context, addr string, method uint8, request []byte) ([]byte, error) {
 	for first := true; ; first = false {
 		p.endPause(addr)
@@ -88,7 +85,7 @@ func (p *Pool) Probe(ctx context.Context, addr string, method uint8, request []b
 	}
 }
 
-// endPause lets the next call to an address try to connect.
+// endPause cancels the backoff for addr, so that the next call tries to connect.
 func (p *Pool) endPause(addr string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -97,15 +94,14 @@ func (p *Pool) endPause(addr string) {
 	}
 }
 
-// Stream has the node at addr answer in pieces, on a stream of its own. yield
-// is called for each piece in order, which is valid until yield returns; while
-// it runs, the other side is held back. An error of yield ends the stream and
-// is returned as it is. Other errors are those of Call.
+// Stream sends a request to the node at addr, and calls yield for each piece of the response, in order. A piece is valid until
+// yield returns, and a slow yield slows down the sender. An error from yield ends the stream, and is returned unchanged.
+// Other errors are as for Call.
 func (p *Pool) Stream(ctx context.Context, addr string, method uint8, request []byte, yield func(piece []byte) error) error {
 	return p.with(ctx, addr, len(request), func(s *clientChannel) error { return s.stream(ctx, method, request, yield) })
 }
 
-// with calls f with a channel to addr, and with another one if that is retired.
+// with calls f with a channel to addr. It retries with a new channel if f returns errRetired.
 func (p *Pool) with(ctx context.Context, addr string, size int, f func(*clientChannel) error) error {
 	if size > p.cfg.MaxMessageBytes {
 		return fmt.Errorf("%w: request of %d bytes, at most %d are allowed", base.ErrTooLarge, size, p.cfg.MaxMessageBytes)
@@ -158,8 +154,7 @@ func (p *Pool) endpoint(addr string) (*endpoint, error) {
 	return p.endpoints[addr], nil
 }
 
-// channel returns a channel that takes calls. While the address is known not to
-// answer it fails at once.
+// channel returns a channel that accepts calls, and connects if necessary. During a backoff it fails immediately.
 func (e *endpoint) channel(ctx context.Context) (*clientChannel, error) {
 	for {
 		if s := e.current.Load(); s != nil {
@@ -196,7 +191,7 @@ func (e *endpoint) connect() (*attempt, error) {
 	return e.dialLocked(), nil
 }
 
-// dialLocked begins an attempt. If it succeeds, the channel that there was takes no more calls.
+// dialLocked starts a connection attempt. If the attempt succeeds, the previous channel is retired.
 func (e *endpoint) dialLocked() *attempt {
 	p := e.pool
 	a := &attempt{done: make(chan struct{})}
@@ -218,7 +213,7 @@ func (e *endpoint) dialLocked() *attempt {
 	return a
 }
 
-// renew opens a channel in the place of one that is old, which takes calls until then.
+// renew opens a replacement for an old channel, which keeps accepting calls until the replacement is ready.
 func (e *endpoint) renew(old *clientChannel) {
 	p := e.pool
 	p.mu.Lock()
@@ -232,7 +227,7 @@ func (e *endpoint) renew(old *clientChannel) {
 // to Config.MaxBackoff.
 const firstBackoff, defaultMaxBackoff = 50 * time.Millisecond, 200 * time.Millisecond
 
-// failedLocked notes a failure, after which nothing is tried for a while.
+// failedLocked records a connection failure, and starts a backoff.
 func (e *endpoint) failedLocked(err error) {
 	pause := backoff.Delay(firstBackoff, e.pool.cfg.MaxBackoff, e.failures)
 	e.failures++
@@ -240,8 +235,8 @@ func (e *endpoint) failedLocked(err error) {
 	e.retryAt = time.Now().Add(backoff.EqualJitter(pause))
 }
 
-// shortLife is a lifetime that makes the end of a channel count as a failure to
-// connect: a peer that accepts connections and drops them is given pauses too.
+// shortLife is the lifetime below which a closed channel counts as a failed connection attempt. A peer that accepts connections
+// and drops them thus causes a backoff too.
 const shortLife = time.Second
 
 // lost notes that a channel has ended.

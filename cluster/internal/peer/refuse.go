@@ -12,11 +12,11 @@ import (
 const (
 	// refusalTimeout bounds the wait for a refused client to read the reason.
 	refusalTimeout = time.Second
-	// refusedBytes is more than a client sends before it waits for settings.
+	// refusedBytes bounds the input that Refuse discards. It is more than a client sends before it waits for the settings frame.
 	refusedBytes = 16 << 10
 )
 
-// Refuse sends the reason for which a client is not served on a new connection of Kind, in place of the settings.
+// Refuse tells the client on a new connection of Kind why it is not served. The reason takes the place of the settings frame.
 func Refuse(conn net.Conn, reason error) {
 	refusal := frame{kind: frameFailure, body: base.AppendError(nil, reason)}
 	message := refusal.append(append(wire.BeginFrame(nil), messageVersion))
@@ -24,6 +24,6 @@ func Refuse(conn net.Conn, reason error) {
 		return
 	}
 	if _, err := conn.Write(message); err == nil {
-		_, _ = io.CopyN(io.Discard, conn, refusedBytes) // closed with bytes unread, the connection would lose the message
+		_, _ = io.CopyN(io.Discard, conn, refusedBytes) // closing with unread input would reset the connection and lose the message
 	}
 }

@@ -13,23 +13,23 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// serverChannel is the server's end of a stream of calls.
+// serverChannel is the server's end of a channel.
 type serverChannel struct {
 	server   *Server
 	ctx      context.Context // ends with the channel
 	calls    *stream
 	handlers sync.WaitGroup
-	next     chan *request // to a goroutine that has answered one
-	idle     atomic.Int64  // such goroutines
-	lastID   uint64        // of receive
+	next     chan *request // hands a request to an idle worker goroutine
+	idle     atomic.Int64  // number of idle worker goroutines
+	lastID   uint64        // the newest request ID; used only by the receiving goroutine
 
 	// mu protects what follows.
 	mu       sync.Mutex
 	out      sendQueue
 	long     sendQueue // for long responses, once there is a stream for them
-	hasLong  bool      // there is
+	hasLong  bool      // the stream for long responses has connected
 	requests map[uint64]*request
-	promised int // bytes of long requests
+	promised int // total announced size of the long requests in flight
 }
 
 // request is one request, and the context of its handler. It is in
@@ -39,11 +39,10 @@ type request struct {
 	context.Context
 	cancel   context.CancelFunc
 	deadline time.Time
-	parts    assembly // of the body, if it is long
+	parts    assembly // collects the body of a long request
 }
 
-// Deadline implements context.Context. No timer is needed for it here: when it has
-// passed, the caller cancels.
+// Deadline implements context.Context. The server needs no timer, because the client cancels the request at the deadline.
 func (r *request) Deadline() (time.Time, bool) { return r.deadline, !r.deadline.IsZero() }
 
 // serveCalls serves the stream of calls of a new channel.
@@ -91,14 +90,14 @@ func (s *Server) serveLong(hello []byte, to *stream) error {
 	return channel.long.send(channel.ctx, to)
 }
 
-// Long requests and responses of one connection are bounded by what they hold,
-// in messages of the greatest length.
+// The memory limits of one channel, in multiples of Config.MaxMessageBytes: maxHeldMessages for long requests in flight, and
+// maxReplyMessages for queued responses.
 const (
 	maxHeldMessages  = 4
 	maxReplyMessages = 8
 )
 
-// handle takes in a frame of the client.
+// handle processes a frame from the client.
 func (s *serverChannel) handle(f frame) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +116,7 @@ func (s *serverChannel) handle(f frame) error {
 	case frameCancel:
 		if r := s.requests[f.id]; r != nil {
 			r.cancel()
-			if len(r.parts.data) < r.parts.size { // it will never be complete
+			if len(r.parts.data) < r.parts.size { // the rest of the body will never arrive
 				s.removeLocked(r)
 			}
 		}
@@ -129,7 +128,7 @@ func (s *serverChannel) handle(f frame) error {
 	return nil
 }
 
-// admitLocked takes in a request, or refuses it.
+// admitLocked accepts a request, or refuses it if a limit is reached.
 func (s *serverChannel) admitLocked(f frame) (err error) {
 	cfg := &s.server.cfg
 	r := &request{frame: f}
@@ -162,8 +161,7 @@ func (s *serverChannel) admitLocked(f frame) (err error) {
 	return nil
 }
 
-// dataLocked adds to a long request. Data of one that was refused or cancelled
-// may still come and is passed over.
+// dataLocked adds a data frame to its long request. It ignores late data for a request that was refused or canceled.
 func (s *serverChannel) dataLocked(f frame) error {
 	r := s.requests[f.id]
 	if r == nil {
@@ -192,10 +190,11 @@ func (s *serverChannel) startLocked(r *request) {
 	}
 }
 
-// keepIdle is how many goroutines wait for the next request. Their stacks have
-// grown already, which costs as much as all else here.
+// keepIdle is how many idle worker goroutines a channel keeps. Reusing them avoids growing a new stack, which costs as much as
+// the rest of the request handling.
 const keepIdle = 64
 
+// work answers r, and then further requests for as long as the goroutine is kept as an idle worker.
 func (s *serverChannel) work(r *request) {
 	for r != nil {
 		s.answer(r)
@@ -234,7 +233,7 @@ func (s *serverChannel) answer(r *request) {
 			return err
 		})
 	}
-	s.server.running.Add(-1) // before the answer, since its caller may ask again at once
+	s.server.running.Add(-1) // before the response, since the caller may send its next request at once
 	if limit := s.server.cfg.MaxMessageBytes; err == nil && len(reply) > limit {
 		err = fmt.Errorf("%w: response of %d bytes, at most %d are allowed", base.ErrTooLarge, len(reply), limit)
 	}

@@ -13,9 +13,8 @@ import (
 	"github.com/distributedcache/cache/shard"
 )
 
-// Copies returns on how many nodes a shard should be. A replication factor of two means three where
-// there are as many nodes: of two voters both are needed, so the shard would survive no failure. An even
-// number above two stands for one less, as shards have an odd number of voters.
+// Copies returns how many replicas a shard should have, if there are enough nodes. A replication factor of two means three,
+// because two voters would survive no failure. A larger even factor is rounded down, since groups have an odd number of voters.
 func Copies(s catalog.Settings) int {
 	if s.Replication == 2 {
 		return 3
@@ -23,13 +22,14 @@ func Copies(s catalog.Settings) int {
 	return shard.Voters(s.Replication, catalog.MaxNodes)
 }
 
-// WantedCopies returns how many copies of each shard the user has asked for.
+// WantedCopies returns the number of replicas below which a shard is under-replicated. It is two for a replication factor of
+// two, and otherwise equals Copies.
 func WantedCopies(s catalog.Settings) int {
 	return min(s.Replication, Copies(s))
 }
 
-// minWorking returns how many replicas of a shard have to work before one on a draining node is
-// removed: WantedCopies, or 0 if the drain of one of its nodes is forced.
+// minWorking returns how many healthy replicas a group must keep when a replica on a draining node is removed. That is
+// WantedCopies, or 0 if one of the group's nodes is drained by force.
 func (o *Observation) minWorking(rec *catalog.GroupRecord) int {
 	for _, r := range rec.Replicas {
 		if n, _ := o.State.Node(r.Node); n.State == catalog.ForcedDrain {
@@ -39,8 +39,8 @@ func (o *Observation) minWorking(rec *catalog.GroupRecord) int {
 	return WantedCopies(o.State.Settings())
 }
 
-// MissingCopies returns how many working voters a shard lacks: of WantedCopies, or of more if the
-// number of nodes allows them.
+// MissingCopies returns how many healthy voters a group lacks. The goal is as many voters as the active nodes allow, and for a
+// group with shards at least WantedCopies.
 func (o *Observation) MissingCopies(g *shard.GroupPlacement) int {
 	nodes := 0
 	for _, n := range o.State.Members() {
@@ -55,7 +55,7 @@ func (o *Observation) MissingCopies(g *shard.GroupPlacement) int {
 	return max(0, want-workingVoters(g, o.Answered))
 }
 
-// workingVoters counts the voters of a group that keep up with its leader, on some nodes.
+// workingVoters counts the voters of a group that keep up with the leader, on the nodes for which counts returns true.
 func workingVoters(g *shard.GroupPlacement, counts func(node string) bool) (working int) {
 	for _, r := range g.Replicas {
 		if counts(r.Node) && r.Member && r.Voter && !r.Behind && !r.Lost && !r.Orphan {
@@ -65,7 +65,8 @@ func workingVoters(g *shard.GroupPlacement, counts func(node string) bool) (work
 	return working
 }
 
-// ShortOfSupply counts the groups, the catalog included, that have fewer working voters on nodes that stay than the live nodes could supply.
+// ShortOfSupply counts the groups, including the catalog's, that have fewer healthy voters than the live nodes could provide.
+// Voters on draining nodes do not count.
 func (o *Observation) ShortOfSupply() (groups int) {
 	suppliers := len(o.suppliers(""))
 	stays := func(node string) bool {
@@ -91,8 +92,8 @@ func (o *Observation) UnderReplicated(groups []shard.GroupPlacement) (shards int
 	return shards, ofCatalog
 }
 
-// CheckCopiesWithout returns an error if shards would have fewer working copies than wanted without a
-// node. state is the catalog now, which may be newer than the Observation.
+// CheckCopiesWithout returns an error if shards would have fewer than WantedCopies healthy replicas without node.
+// state is the current catalog, which may be newer than the Observation.
 func (o *Observation) CheckCopiesWithout(state *catalog.State, node string, failures *FailureDetector, grace time.Duration) error {
 	now := *o
 	now.State = state
@@ -116,8 +117,9 @@ func (o *Observation) CheckCopiesWithout(state *catalog.State, node string, fail
 		base.ErrInvalid, node, left, want, advice)
 }
 
-// AwaitsReplacement reports whether a shard has no majority without a node now, but soon will: a live
-// node has a replica that does not vote yet, or is about to get one, as are nodes that join. An election ends soon.
+// AwaitsReplacement reports whether a group has no quorum without node now, but soon will. That is the case if another live node
+// has a replica that is still catching up or is about to get one, or if an election is in progress. joining is the number of
+// nodes that are joining the cluster, and can be expected to get replicas.
 func (o *Observation) AwaitsReplacement(node string, joining int) bool {
 	var nodes []shard.Node
 	targets := joining
@@ -139,7 +141,8 @@ func (o *Observation) AwaitsReplacement(node string, joining int) bool {
 	return errors.Is(shard.CheckRemove(nodes, groups, node), base.ErrUnavailable)
 }
 
-// LackingMessage returns the text of the alert for so many shards, or for the catalog; "" for none.
+// LackingMessage returns the alert message for a number of under-replicated shards, or for an under-replicated catalog.
+// It returns "" if nothing is under-replicated.
 func LackingMessage(shards int, ofCatalog bool) string {
 	switch {
 	case shards == 0 && ofCatalog:
@@ -150,7 +153,7 @@ func LackingMessage(shards int, ofCatalog bool) string {
 	return fmt.Sprintf("%d shards have fewer healthy replicas than ReplicationFactor requires; add a node or bring back the missing ones", shards)
 }
 
-// WithoutNodes counts the shards that have too few copies on nodes that are up, whether those are complete or not.
+// WithoutNodes counts the shards that have too few replicas on live nodes, even if replicas that are still catching up count.
 func (v *View) WithoutNodes(state *catalog.State) (count int) {
 	for _, rec := range state.Groups() {
 		working := 0

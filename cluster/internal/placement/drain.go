@@ -9,11 +9,11 @@ import (
 	"github.com/distributedcache/cache/shard"
 )
 
-// DrainWaits returns what has to happen before further replicas can leave a draining node; "" if some are on their way, or no
-// cause is known.
+// DrainWaits explains what blocks the drain of node, and how to resolve it. It returns "" if replicas are moving, or if no cause
+// is known.
 func DrainWaits(o *Observation, p *Plan, node string) string {
 	led, moves, tooFew := true, false, false
-	heirs := slices.Clone(p.Unfit) // and those of the groups that the node leads, and for which no other leader is found
+	heirs := slices.Clone(p.Unfit) // nodes that block the drain if they refuse to lead; the loop adds possible successors of node
 	behind := map[string]bool{}
 	for i, g := range p.Groups {
 		if g.Leader == node && (p.Leaders[i] == "" || p.Leaders[i] == node) {
@@ -27,7 +27,7 @@ func DrainWaits(o *Observation, p *Plan, node string) string {
 		}
 		led = led && (g.Leader != "" || g.ID != base.CatalogGroup)
 		tooFew = tooFew || holds && len(p.Target[i]) < g.Keep
-		// The copies of all groups share their limits.
+		// All groups share the limits on snapshot transfers, so a transfer in any group counts as progress.
 		moves = moves || g.Leader != "" && slices.ContainsFunc(g.Replicas, func(r shard.Replica) bool {
 			return r.Member && !r.Voter && !r.CaughtUp && o.Answered(r.Node) && !o.View.Full[r.Node]
 		})

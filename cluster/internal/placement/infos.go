@@ -19,7 +19,8 @@ const (
 	ShardUnavailable = "unavailable"
 )
 
-// NodeInfos describes the participants, but for their disks, versions and clocks. runs reports whether one without replicas does.
+// NodeInfos describes the participants, leaving their disk usage, versions and clock offsets unset. runs reports whether a node
+// without replicas is running.
 func (o *Observation) NodeInfos(runs func(node string) bool) (infos []base.NodeInfo) {
 	leaders := map[string]int{}
 	for _, g := range o.Groups() {
@@ -66,7 +67,7 @@ func describe(state *catalog.State, n catalog.NodeRecord, down bool) base.NodeIn
 	return info
 }
 
-// ShardInfos describes the shards, in their order.
+// ShardInfos describes the shards, ordered by number.
 func (o *Observation) ShardInfos() []base.ShardInfo {
 	var infos []base.ShardInfo
 	for _, g := range o.Groups() {

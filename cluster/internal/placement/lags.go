@@ -7,13 +7,13 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// firstCopyTime is how long a new replica may wait for its data before it counts as lagging. A node that is filled piece by
-// piece always has such a replica, however fast the node is.
+// firstCopyTime is how long a new replica may wait for its snapshot before it counts as lagging. A node that receives many groups
+// one after another always has such a replica, however fast it is.
 const firstCopyTime = 5 * time.Minute
 
 // Lags measures how far replicas are behind. The zero value is ready for use.
 type Lags struct {
-	emptySince map[replicaID]time.Time // of the replicas that had applied nothing in the last observation
+	emptySince map[replicaID]time.Time // for each replica that has applied nothing yet, when it was first seen
 }
 
 type replicaID struct {

@@ -27,7 +27,8 @@ func (o *Observation) trails(group base.GroupID, node, leader string) bool {
 	return clock(leader).Sub(clock(node)) > maxSuccessorLag
 }
 
-// markTrailing returns the groups for the choice of leaders. Trailing replicas in a better zone than the leader's are Behind.
+// markTrailing returns a copy of groups for choosing leaders. In the copy, a replica in a more preferred zone than the leader's is
+// marked Behind if it trails the leader.
 func (o *Observation) markTrailing(groups []shard.GroupPlacement) []shard.GroupPlacement {
 	groups = slices.Clone(groups)
 	for i := range groups {
@@ -55,7 +56,8 @@ func (p *Plan) toPreferredZone(s shard.Step) bool {
 	})
 }
 
-// transferCatalogLast moves the transfer of the catalog to a preferred zone behind the other steps, since it ends the round.
+// transferCatalogLast moves a transfer of the catalog's leadership to a preferred zone to the end of the steps, because this node
+// stops reconciling once it is done.
 func (p *Plan) transferCatalogLast() {
 	i := slices.IndexFunc(p.Steps, func(s shard.Step) bool { return s.Group == base.CatalogGroup && p.toPreferredZone(s) })
 	if i >= 0 {

@@ -10,27 +10,28 @@ import (
 	"github.com/distributedcache/cache/shard"
 )
 
-// catchUpEntries is how many log entries a learner may be behind its leader to be promoted. The two
-// report their positions at different moments, between which a busy group appends some hundred
-// entries; the rest arrives within milliseconds.
+// catchUpEntries is how many log entries a replica may lag its leader and still count as caught up. The two report their
+// positions at different moments, between which a busy group appends a few hundred entries. A lag of this size takes only
+// milliseconds to clear.
 const catchUpEntries = 1000
 
 // Observation is the state of the cluster, as the planner and reports use it.
 type Observation struct {
 	State   *catalog.State
-	Answers map[string][]replication.ReplicaStatus // of the nodes that answered
+	Answers map[string][]replication.ReplicaStatus // the replica status of each node that answered
 	// Interrupted says that the caller stopped waiting for the answers.
 	Interrupted bool
 	View        View
-	// ShardBytes is about how much data a shard has; 0 if that is not known, or does not count.
+	// ShardBytes is the approximate size of one shard. It is 0 if it is unknown, or if groups must not be split for transfers.
 	ShardBytes int64
-	// Free has the disk space above the reserve of the nodes that may receive a large group whole; may be nil.
+	// Free is each node's free disk space above its reserve. If it is nil, large groups are always split before their transfer.
 	Free map[string]int64
 	// Abandoned are learners that count as lost, so that their groups can be split.
 	Abandoned []replication.LocalReplica
-	// Required has, by group, an index of the log that a replica must have applied to count as caught up; may be nil.
+	// Required maps each group to the log index that a replica must have applied to count as caught up. It may be nil.
 	Required map[base.GroupID]uint64
-	// SlowDisk says that the observing node saves its Raft log slowly. If the other disks were fast, it would not lead the catalog for long.
+	// SlowDisk means that the observing node writes its Raft log slowly. That suggests that all disks are slow, since a node with
+	// the only slow disk soon gives up leading the catalog.
 	SlowDisk bool
 }
 
@@ -51,8 +52,8 @@ type Leader struct {
 	Node string
 }
 
-// LeadersOf returns the leaders by the answers of nodes. Of several that claim to lead a group, it is the one
-// with the newest term.
+// LeadersOf returns the leader of each group, according to the nodes' answers. If several replicas claim to lead a group, the one
+// with the highest term wins.
 func LeadersOf(answers map[string][]replication.ReplicaStatus) map[base.GroupID]Leader {
 	leaders := map[base.GroupID]Leader{}
 	for node, answer := range answers {
@@ -73,8 +74,8 @@ func (o *Observation) Answered(node string) bool { _, found := o.Answers[node]; 
 // Down reports whether a node does not answer and is down by gossip.
 func (o *Observation) Down(node string) bool { return !o.Answered(node) && o.View.Down(node) }
 
-// Inconclusive reports whether a group seems to have no leader only because there was no time to ask: by gossip, most of
-// its replicas are up.
+// Inconclusive reports whether a group may appear leaderless only because the observation was interrupted: it has no known
+// leader, although most of its replicas are on live nodes.
 func (o *Observation) Inconclusive() bool {
 	if !o.Interrupted {
 		return false
@@ -91,7 +92,7 @@ func (o *Observation) Inconclusive() bool {
 	})
 }
 
-// AllLed reports whether the nodes that have answered lead all groups of which a node has a replica.
+// AllLed reports whether every serving group with a replica on node has a leader among the nodes that answered.
 func (o *Observation) AllLed(node string) bool {
 	leaders := LeadersOf(o.Answers)
 	return o.State.Founded() && !slices.ContainsFunc(o.State.Groups(), func(g catalog.GroupRecord) bool {
@@ -111,7 +112,7 @@ func (o *Observation) Nodes(d *FailureDetector, grace time.Duration) []shard.Nod
 		case o.Down(n.ID) && d.DownFor(n.ID, grace):
 			node.State = shard.NodeGone
 		case n.Drains() && o.Down(n.ID) && (n.State == catalog.ForcedDrain || takers >= Copies(o.State.Settings())):
-			// Its replicas are to go anyway, and it cannot hand them over any more.
+			// Its replicas must move anyway, so there is no reason to wait for its return.
 			node.State = shard.NodeGone
 		case n.Drains() && !o.Down(n.ID):
 			node.State = shard.NodeDraining
@@ -129,7 +130,8 @@ func (o *Observation) Nodes(d *FailureDetector, grace time.Duration) []shard.Nod
 // transientGrace is how long a transient node may be down before its replicas are replaced. It outlasts the restart of a container.
 const transientGrace = 10 * time.Second
 
-// graceOf returns how long a node may be down. The usual grace applies to a transient node while no other could take its replicas.
+// graceOf returns how long a node may be down before its replicas are replaced. A transient node gets the shorter transientGrace,
+// but only if enough other nodes can take its replicas.
 func (o *Observation) graceOf(n *catalog.NodeRecord, usual time.Duration) time.Duration {
 	if n.Kind != catalog.Transient || len(o.suppliers(n.ID)) < Copies(o.State.Settings()) {
 		return usual
@@ -137,17 +139,17 @@ func (o *Observation) graceOf(n *catalog.NodeRecord, usual time.Duration) time.D
 	return min(usual, transientGrace)
 }
 
-// suppliers returns the members but one that can hold replicas from now on: they answer, are not draining, and have disk space.
+// suppliers returns the members, other than except, that can take replicas: they answer, are not draining, and have disk space.
 func (o *Observation) suppliers(except string) []string {
 	return IDs(slices.DeleteFunc(o.State.Members(), func(n catalog.NodeRecord) bool {
 		return n.ID == except || n.Drains() || !o.Answered(n.ID) || o.View.Full[n.ID]
 	}))
 }
 
-// keepIrreplaceable makes one gone node suspect again if no other could take its replicas: if the
-// others are fewer than the replicas of a shard, and even in number. Without its votes the shards would
-// survive no more failures than with them, and all its data would have to be copied when it comes back.
-// Of several nodes it is the one with most votes. An operator can still drain or remove it.
+// keepIrreplaceable changes one gone node back to suspect if no other node could take its replicas, that is, if the remaining
+// nodes are fewer than a shard's replicas, and even in number. Removing its votes would not improve fault tolerance, and all
+// its data would have to be transferred again when it returns. Among several gone nodes it picks the one with the most votes.
+// An operator can still drain or remove the node.
 func (o *Observation) keepIrreplaceable(nodes []shard.Node) {
 	votes := map[string]int{}
 	for _, answer := range o.Answers {
@@ -175,8 +177,8 @@ func (o *Observation) keepIrreplaceable(nodes []shard.Node) {
 	}
 }
 
-// LeaderCandidates returns the nodes for the choice of leaders: one that refuses to lead keeps its
-// replicas, but leads nothing.
+// LeaderCandidates returns a copy of nodes for choosing leaders. Nodes that refuse to lead are marked suspect in it, which keeps
+// shard.Leaders from choosing them.
 func (o *Observation) LeaderCandidates(nodes []shard.Node) []shard.Node {
 	candidates := slices.Clone(nodes)
 	for i := range candidates {
@@ -216,8 +218,8 @@ func (o *Observation) Groups() []shard.GroupPlacement {
 	return groups
 }
 
-// replicas returns the replicas of a shard, also those that are in its raft group only. leader is nil
-// if no leader is known.
+// replicas returns the replicas of a group, including those that Raft has but the catalog does not. leader is nil if no leader
+// is known.
 func (o *Observation) replicas(rec *catalog.GroupRecord, leader *replication.ReplicaStatus, status map[replication.LocalReplica]*replication.ReplicaStatus) []shard.Replica {
 	all := make([]shard.Replica, 0, len(rec.Replicas))
 	at := map[uint64]int{}
@@ -258,8 +260,8 @@ func (o *Observation) replicas(rec *catalog.GroupRecord, leader *replication.Rep
 	return all
 }
 
-// caughtUp reports whether a replica follows its leader and is at most catchUpEntries behind. status is nil
-// if it does not run.
+// caughtUp reports whether a replica follows its leader and is at most catchUpEntries behind. status is nil if the replica
+// did not report.
 func caughtUp(leader, status *replication.ReplicaStatus) bool {
 	switch {
 	case status == nil || status.Leader != leader.Replica || status.Term != leader.Term:

@@ -12,9 +12,10 @@ import (
 // fewer writes, which doubles their latency.
 const maxWholeBytes = 4 << 30
 
-// Other large groups are divided into pieces before they are copied. A snapshot transfer restarts if its connection breaks, and the
-// sender cannot truncate its log until it ends, so pieces should be small. But every piece forces flushes and adds a Raft group,
-// so beyond fewPieces they grow, up to maxPieceBytes.
+// Other large groups are split into smaller groups, called pieces, before they are transferred. Pieces should be small, because a
+// snapshot transfer restarts if its connection breaks, and the sender cannot truncate its log until the transfer ends. But each
+// piece forces flushes and adds a Raft group. The target size is therefore the total data divided by fewPieces, kept between
+// minPieceBytes and maxPieceBytes.
 const (
 	minPieceBytes, maxPieceBytes = 256 << 20, 1 << 30
 	fewPieces                    = 8
@@ -26,24 +27,24 @@ func (o *Observation) pieceBytes() int64 {
 	return min(max((all+fewPieces-1)/fewPieces, minPieceBytes), maxPieceBytes)
 }
 
-// MergeRest is the least time after a regrouping before groups are merged again, mergeRestOfPieces that for groups that were divided
-// for the sake of copies, once these are made.
+// MergeRest is the minimum time after a regrouping before groups are merged. The shorter mergeRestOfPieces applies to groups that
+// were split only for snapshot transfers, once those are complete.
 const (
 	MergeRest         = time.Hour
 	mergeRestOfPieces = time.Minute
 )
 
-// CopiesInPieces reports whether the data are so large that their groups may be divided for copies. Every node can tell that, so the
-// pieces are merged also if another node leads the catalog by then.
+// CopiesInPieces reports whether there is so much data that groups may be split for snapshot transfers. Every node can compute
+// this, so the pieces are merged again even if the catalog has a new leader by then.
 func (o *Observation) CopiesInPieces() bool { return o.isLarge(o.State.Settings().Shards) }
 
-// isLarge reports whether a group of so many shards is worth dividing, if it cannot be transferred whole.
+// isLarge reports whether a group with the given number of shards is worth splitting, if it cannot be transferred whole.
 func (o *Observation) isLarge(shards int) bool {
 	return shards > 1 && o.ShardBytes*int64(shards) > 2*o.pieceBytes()
 }
 
-// MayMerge reports whether groups may be merged so long after the last regrouping. soon says that its reason was a passing one,
-// such as a snapshot transfer or a rollout.
+// MayMerge reports whether groups may be merged, given the time since the last regrouping. soon means that the reason for that
+// regrouping was temporary, such as a snapshot transfer or a rollout.
 func (p *Plan) MayMerge(after time.Duration, soon bool) bool {
 	if after >= MergeRest {
 		return true
@@ -51,11 +52,11 @@ func (p *Plan) MayMerge(after time.Duration, soon bool) bool {
 	return soon && after >= mergeRestOfPieces && !p.Short && len(p.Steps) == 0 && KeepUp(p.Groups)
 }
 
-// maxPieces is far below the number of groups that a node can run.
+// maxPieces bounds the number of pieces. It is far below the number of groups that a node can run.
 const maxPieces = 64
 
-// markLarge marks the groups that have to be divided before they are copied. There are none if the shards cannot be divided
-// now, or if an operator has chosen the number of groups: then copies are made of whole groups.
+// markLarge marks the groups that must be split before they are transferred. It marks none if a node is suspect, or if an operator
+// has chosen the number of groups. Groups are then transferred whole.
 func (o *Observation) markLarge(p *Plan) {
 	if !o.mayDivide(p) {
 		return
@@ -66,7 +67,7 @@ func (o *Observation) markLarge(p *Plan) {
 			incoming[node] += o.bytesOf(&p.Groups[i])
 		}
 	}
-	lacksRoom := func(node string) bool { return o.Free[node] < 2*incoming[node] } // for the snapshots, and the tables made of them
+	lacksRoom := func(node string) bool { return o.Free[node] < 2*incoming[node] } // for the snapshots, and the tables built from them
 	for i := range p.Groups {
 		g := &p.Groups[i]
 		whole := o.Free != nil && o.bytesOf(g) <= maxWholeBytes && !slices.ContainsFunc(p.receivers(i), lacksRoom)
@@ -76,6 +77,7 @@ func (o *Observation) markLarge(p *Plan) {
 
 func (o *Observation) bytesOf(g *shard.GroupPlacement) int64 { return o.ShardBytes * int64(g.Shards) }
 
+// mayDivide reports whether groups may be split now: no operator has fixed their number, and no node is suspect.
 func (o *Observation) mayDivide(p *Plan) bool {
 	suspect := func(n shard.Node) bool { return n.State == shard.NodeSuspect }
 	return o.State.Regrouping().Wanted == 0 && !slices.ContainsFunc(p.Nodes, suspect)
@@ -93,7 +95,7 @@ func (p *Plan) MovesReplicas() bool {
 	return p.Short || p.Pieces > 0 || len(p.Steps) > 0 || !KeepUp(p.Groups)
 }
 
-// LargeLearners returns the learners that have not caught up, in groups that could be divided if they were given up.
+// LargeLearners returns the learners that have not caught up, in groups that could be split if those learners were removed.
 func (o *Observation) LargeLearners(p *Plan) (learners []replication.LocalReplica) {
 	if !o.mayDivide(p) {
 		return nil
@@ -120,8 +122,9 @@ func (o *Observation) markAbandoned(p *Plan) {
 	}
 }
 
-// divideFirst takes the copies of large groups out of the plan, and says instead into how many groups the shards are to be
-// divided first. While other copies are being made, nothing can be divided, and the large groups are copied as they are.
+// divideFirst removes the new replicas of large groups from the plan, and instead sets p.Pieces to the number of groups that the
+// shards should be split into first. No split is possible while other replicas are catching up, so large groups are then
+// transferred whole.
 func (o *Observation) divideFirst(p *Plan) {
 	large := func(s shard.Step) bool {
 		return s.Kind == shard.AllocateReplica && slices.ContainsFunc(p.Groups, func(g shard.GroupPlacement) bool { return g.ID == s.Group && g.Large })
@@ -132,7 +135,7 @@ func (o *Observation) divideFirst(p *Plan) {
 	shards := o.State.Settings().Shards
 	most := min(shards, maxPieces)
 	pieces := 1
-	for pieces < most && o.ShardBytes*int64(shards) > o.pieceBytes()*int64(pieces) { // it changes seldom while others write
+	for pieces < most && o.ShardBytes*int64(shards) > o.pieceBytes()*int64(pieces) { // a power of two rarely changes as data grows
 		pieces *= 2
 	}
 	if pieces = min(pieces, most); pieces > len(o.State.Serving()) {

@@ -13,18 +13,17 @@ import (
 	"github.com/distributedcache/cache/shard"
 )
 
-// Plan is the target that follows from an Observation, and the next steps to it.
+// Plan holds the target placement for an Observation, and the next steps toward it.
 type Plan struct {
 	Nodes   []shard.Node
 	Groups  []shard.GroupPlacement
-	Target  [][]string
-	Leaders []string
+	Target  [][]string // by index in Groups: the nodes that should have a replica
+	Leaders []string   // by index in Groups: the node that should lead
 	Steps   []shard.Step
-	Short   bool // a shard misses a replica
-	// Pieces is the number of groups into which the shards are to be divided before their data are copied; 0 if that is not
-	// necessary.
+	Short   bool // some group lacks a voter, or has a dead one
+	// Pieces is the number of groups that the shards must be split into before they are transferred, or 0 if no split is needed.
 	Pieces int
-	// Unfit are the nodes because of which a group cannot shrink now.
+	// Unfit lists the nodes whose refusal to lead keeps a group from shrinking; see keepSoundCopies.
 	Unfit []string
 }
 
@@ -48,8 +47,8 @@ func Next(o *Observation, failures *FailureDetector, grace time.Duration) Plan {
 	return p
 }
 
-// dropsIrreplaceable is keepIrreplaceable for one group: it reports whether a step takes the vote of a gone member that no node
-// can replace now, as those without a copy are full or silent, and leaves an even number.
+// dropsIrreplaceable applies the rule of keepIrreplaceable to one group. It reports whether a step would remove a voter on a gone
+// node, and leave an even number of voters, while all nodes that could replace that voter are full or unresponsive.
 func (o *Observation) dropsIrreplaceable(p *Plan, s shard.Step) bool {
 	record, _ := o.State.Node(s.Node)
 	gone := func(n shard.Node) bool { return n.ID == s.Node && n.State == shard.NodeGone }
@@ -58,7 +57,7 @@ func (o *Observation) dropsIrreplaceable(p *Plan, s shard.Step) bool {
 	}
 	i := slices.IndexFunc(p.Groups, func(g shard.GroupPlacement) bool { return g.ID == s.Group })
 	g, target := &p.Groups[i], p.Target[i]
-	kept := 0 // sound voters that are wanted, and that of the step
+	kept := 0 // intact voters that are in the target, plus the one that the step removes
 	for _, r := range g.Replicas {
 		if r.Voter && !r.Lost && !r.Orphan && (r.ID == s.Replica || slices.Contains(target, r.Node)) {
 			kept++
@@ -67,8 +66,8 @@ func (o *Observation) dropsIrreplaceable(p *Plan, s shard.Step) bool {
 	return len(target)%2 == 0 && kept == len(target)+1 && kept == g.Voters()
 }
 
-// WantedGroups returns how many groups there should be: what an operator wants, or else as the nodes and the copies to be
-// made require; 0 if that is not known now. Without merge there are never fewer than now.
+// WantedGroups returns how many groups there should be: the operator's choice, or else what the node count and the pending snapshot
+// transfers require. It returns 0 if that cannot be determined now. Unless merge is set, the automatic count never decreases.
 func WantedGroups(state *catalog.State, p *Plan, merge bool) int {
 	wanted, now := state.Regrouping().Wanted, len(state.Serving())
 	groups := func(now int) int {
@@ -78,20 +77,20 @@ func WantedGroups(state *catalog.State, p *Plan, merge bool) int {
 		return want
 	}
 	fewer := groups(1)
-	if fewest := state.FewestGroups(); fewest > fewer { // replicas on their way may leave fewer sets of nodes
+	if fewest := state.FewestGroups(); fewest > fewer { // pending moves may still reduce that minimum
 		fewer, merge = fewest, merge && len(p.Steps) == 0
 	}
-	for fewer < now && groups(fewer) > fewer { // they would be divided again
+	for fewer < now && groups(fewer) > fewer { // skip counts that would be split again at once
 		fewer++
 	}
-	if !merge || 2*fewer > now { // the gain has to be worth a regrouping
+	if !merge || 2*fewer > now { // a merge must at least halve the count to be worthwhile
 		return now
 	}
 	return fewer
 }
 
-// KeepUp reports whether all replicas of the shards have what their leaders have. One that is being copied could not
-// confirm in time that its group is sealed.
+// KeepUp reports whether all replicas of all groups, except the catalog's, are caught up with their leaders. A regrouping needs
+// that, because a replica that is receiving a snapshot could not confirm the seal in time.
 func KeepUp(groups []shard.GroupPlacement) bool {
 	return !slices.ContainsFunc(groups, func(g shard.GroupPlacement) bool {
 		return g.ID != base.CatalogGroup && slices.ContainsFunc(g.Replicas, func(r shard.Replica) bool {
@@ -100,7 +99,7 @@ func KeepUp(groups []shard.GroupPlacement) bool {
 	})
 }
 
-// Holders returns the nodes that have replicas of shards, in the order of their names. No other takes part in a regrouping.
+// Holders returns the nodes that have replicas of shards, sorted by ID. Only these nodes take part in a regrouping.
 func Holders(state *catalog.State) (nodes []string) {
 	for _, rec := range state.Serving() {
 		for _, r := range rec.Replicas {
@@ -111,11 +110,11 @@ func Holders(state *catalog.State) (nodes []string) {
 	return slices.Compact(nodes)
 }
 
-// RegroupWaits returns what has to happen before the shards can get as many groups as wanted, which is 0 if that is not
-// known; "" if nothing has to.
+// RegroupWaits explains what blocks a regrouping into want groups, or returns "" if nothing does. want is 0 if the wanted count
+// is unknown.
 func RegroupWaits(o *Observation, p *Plan, want int) string {
 	now := len(o.State.Serving())
-	if want == 0 { // some nodes are silent: is it anything to the groups?
+	if want == 0 { // some nodes are suspect; check whether a regrouping would be due if they were active
 		nodes := slices.Clone(p.Nodes)
 		for i := range nodes {
 			if nodes[i].State == shard.NodeSuspect {
@@ -149,8 +148,8 @@ func RegroupWaits(o *Observation, p *Plan, want int) string {
 	return ""
 }
 
-// drains reports whether there is a step for a group that has a replica on a draining node. No replica moves during a regrouping,
-// so regroupings that an operator asks for one after the other would hold up a drain for ever.
+// drains reports whether the plan has a step for a group with a replica on a draining node. No replica moves during a regrouping,
+// so an operator's back-to-back regroupings could otherwise block a drain forever.
 func (p *Plan) drains() bool {
 	draining := func(r shard.Replica) bool {
 		return slices.ContainsFunc(p.Nodes, func(n shard.Node) bool { return n.ID == r.Node && n.State == shard.NodeDraining })
@@ -177,10 +176,10 @@ func (o *Observation) Started(m catalog.Regrouping) bool {
 	return true
 }
 
-// MaxCatalog is the number of replicas of the catalog: any two may fail.
+// MaxCatalog is the maximum number of replicas of the catalog. With five, any two may fail.
 const MaxCatalog = 5
 
-// FirstPlacement returns the nodes that each group is founded on.
+// FirstPlacement returns the initial groups of a new cluster, each with the nodes of its replicas.
 func FirstPlacement(nodes []catalog.NodeRecord, settings catalog.Settings) map[base.GroupID][]string {
 	var planned []shard.Node
 	for _, n := range nodes {

@@ -6,8 +6,9 @@ import (
 	"github.com/distributedcache/cache/shard"
 )
 
-// keepSoundCopies changes the steps that shrink a group, so that they cannot delete its last sound copy: the data of a node that
-// refuses to lead may be damaged or outvoted. Such a node loses its vote first. A step that would leave the group to such nodes waits.
+// keepSoundCopies adjusts the steps that shrink a group, so that they cannot delete its last intact replica. A node that refuses
+// to lead may have corrupt or diverged data, so its replica is removed first. A step is postponed if at least half of the
+// remaining replicas would be on such nodes.
 func (o *Observation) keepSoundCopies(p *Plan) {
 	steps := p.Steps[:0]
 	for _, s := range p.Steps {
@@ -19,7 +20,7 @@ func (o *Observation) keepSoundCopies(p *Plan) {
 	p.Steps = steps
 }
 
-// shrink returns the step that is taken in the place of s, or the unfit nodes for which s has to wait.
+// shrink returns the step to take in place of s, which may be s itself. If unfit is not empty, the step must wait for those nodes.
 func (o *Observation) shrink(p *Plan, s shard.Step) (instead shard.Step, unfit []string) {
 	if s.Kind != shard.RemoveMember {
 		return s, nil
@@ -30,16 +31,17 @@ func (o *Observation) shrink(p *Plan, s shard.Step) (instead shard.Step, unfit [
 		return !r.Voter || r.Lost || r.Orphan || p.stateOf(r.Node) == shard.NodeGone
 	})
 	leaves := slices.IndexFunc(copies, func(r shard.Replica) bool { return r.ID == s.Replica })
-	// One voter too many is a move. The move of a single copy cannot be told from the last step of a shrinking.
+	// A single extra voter normally means a move. With a target of one replica, a move looks like the last step of a shrink, so it
+	// is checked too.
 	shrinks := g.Voters() > len(target)+1
 	if leaves < 0 || !shrinks && len(target) > 1 {
 		return s, nil
 	}
-	// The group can spare the vote of a replica that works, and so it can spare any other.
+	// If the group can spare a healthy voter, it can spare an unfit one instead.
 	if shrinks && p.stateOf(s.Node) == shard.NodeActive && !copies[leaves].Behind && !o.unfit(s.Node) {
 		switch at := slices.IndexFunc(copies, func(r shard.Replica) bool { return o.unfit(r.Node) }); {
 		case at < 0:
-		case copies[at].Node == g.Leader: // it hands over by itself
+		case copies[at].Node == g.Leader: // wait until the unfit leader has handed over
 			return s, []string{g.Leader}
 		default:
 			s.Replica, s.Node = copies[at].ID, copies[at].Node
@@ -52,12 +54,13 @@ func (o *Observation) shrink(p *Plan, s shard.Step) (instead shard.Step, unfit [
 	return s, unfit
 }
 
-// unfit reports whether a node refuses to lead. A full disk does not count, as fewer copies make room; shard.Target avoids it.
+// unfit reports whether a node refuses to lead for a reason other than a full disk. A full disk does not block a shrink, which
+// frees space, and shard.Target already drops the replicas on full nodes first.
 func (o *Observation) unfit(node string) bool {
 	return o.View.RefusesToLead[node] && !o.View.Full[node]
 }
 
-// stateOf returns the state of a node; one that is no member is gone.
+// stateOf returns the state of a node. A node that is not a member counts as gone.
 func (p *Plan) stateOf(node string) shard.NodeState {
 	if i := slices.IndexFunc(p.Nodes, func(n shard.Node) bool { return n.ID == node }); i >= 0 {
 		return p.Nodes[i].State

@@ -2,7 +2,7 @@ package placement
 
 import "slices"
 
-// Successors returns the first most nodes that follow one in the order of their names, around the end.
+// Successors returns up to most nodes that follow the node of in ID order, wrapping around at the end.
 func Successors(all []string, of string, most int) []string {
 	all = slices.Sorted(slices.Values(all))
 	at, found := slices.BinarySearch(all, of)

@@ -9,7 +9,7 @@ import (
 	"github.com/distributedcache/cache/shard"
 )
 
-// Transfers has the transfers of leadership that were requested lately.
+// Transfers holds the recently requested leadership transfers, by group.
 type Transfers map[base.GroupID]transfer
 
 // transfer is a request to a leader to transfer leadership to a replica.
@@ -18,8 +18,8 @@ type transfer struct {
 	at time.Time
 }
 
-// balancesToSlow reports whether a step takes leadership from a node that could keep it, for a replica whose disk may be slow: it
-// trails, or all disks are slow. Each attempt would block writes, and an election on a slow disk takes several syncs.
+// balancesToSlow reports whether a step moves leadership from a node that could keep it to a replica whose disk may be slow,
+// because it trails or because all disks are slow. Each such attempt would block writes for the several syncs of an election.
 func (o *Observation) balancesToSlow(p *Plan, s shard.Step) bool {
 	if s.Kind != shard.TransferLeader {
 		return false
@@ -33,9 +33,9 @@ func (o *Observation) balancesToSlow(p *Plan, s shard.Step) bool {
 	return slices.ContainsFunc(o.LeaderCandidates(p.Nodes), func(n shard.Node) bool { return n.ID == leader && n.State == shard.NodeActive })
 }
 
-// WithoutRepeated leaves out transfers of leadership that were requested less than an interval ago: a
-// leader waits until the target has all of its log. While no replica is missing it requests one more
-// transfer at most, except to preferred zones.
+// WithoutRepeated returns the plan's steps without the leadership transfers that were already requested within interval, since a
+// leader needs time until the target has its whole log. While no replica is missing, it also keeps at most one new transfer,
+// apart from those to preferred zones. It records the transfers that it keeps.
 func (asked Transfers) WithoutRepeated(p *Plan, now time.Time, interval time.Duration) []shard.Step {
 	transfers := 0
 	maps.DeleteFunc(asked, func(_ base.GroupID, t transfer) bool { return now.Sub(t.at) >= interval })

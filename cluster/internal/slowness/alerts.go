@@ -2,7 +2,7 @@ package slowness
 
 import "fmt"
 
-// cause is why a node is slow, and the end of the name of its alert.
+// cause is why a node is slow. It is also the suffix of the alert's name.
 type cause string
 
 const (
@@ -14,7 +14,7 @@ const (
 
 const (
 	alertSlowNode = "slow_node:"
-	// alertLinkMTU ends with a peer. It is for lost messages for which no single node is to blame.
+	// alertLinkMTU, followed by a peer's ID, is raised when large messages are lost and neither node is clearly at fault.
 	alertLinkMTU = "link_mtu:"
 )
 

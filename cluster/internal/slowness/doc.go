@@ -1,14 +1,15 @@
-// Package slowness finds out whether this node is much slower than its peers. Raft replaces a leader that is silent. A leader with
-// a bad cable or a worn disk keeps its groups, and slows down the callers of all nodes.
+// Package slowness detects that this node is much slower than its peers. Raft replaces a leader that is silent. But a leader with
+// a bad cable or a worn disk keeps its groups, and slows down the callers on all nodes.
 //
-// In each round the node probes two peers with a short and a long message, and looks at the syncs of its raft log, its reads and its
-// pauses. The answer to a probe is the score of the peer. The node is slow if its score is bad and those of the peers are good, so
-// no node is slow where all are.
+// In each round, the node probes two peers with a short and a long message, and measures its own Raft log syncs, disk reads and
+// process pauses. A round is late if a measurement exceeds its threshold. A node's score counts its recent late rounds, and a peer
+// answers a probe with its own score. A node is slow only if its score is bad while both peers' scores are good. If all nodes
+// are equally slow, none is singled out.
 //
 // Invariants:
 //
-//   - Silence alone makes no node slow: raft and gossip deal with that.
-//   - A slow node yields only while the other nodes that would lead are a majority.
+//   - Missing responses alone never make a node slow. Raft and gossip handle those.
+//   - A slow node gives up leadership only while the other nodes that are willing to lead form a majority.
 //
 // The goroutine of Monitor.Run owns all state, and publishes it in atomics. There are no locks.
 package slowness

@@ -3,41 +3,45 @@ package slowness
 import "time"
 
 const (
-	// lateAnswer is above the round trips that a cluster is made for, and below the 200 ms that a lost packet costs.
+	// lateAnswer is the round-trip time from which a probe is late. It is above the latencies that a cluster is designed for, and
+	// below the 200 ms that a TCP retransmission costs.
 	lateAnswer = 150 * time.Millisecond
-	// lateSync is the mean time of the syncs in a round from which on the round is late.
+	// lateSync is the mean sync duration from which a round is late.
 	lateSync = 100 * time.Millisecond
-	// lateReads is the same for the sum of the slow reads: half of a round.
+	// lateReads is the total duration of slow reads from which a round is late: half of a round's interval.
 	lateReads = alertInterval / 2
-	// lateStart is by how much a round begins too late in a process that stands still. Its probes run between the pauses, and miss them.
+	// lateStart is the delay of a round's start that indicates a process pause. Probes cannot detect pauses, since they run
+	// between them.
 	lateStart = 100 * time.Millisecond
-	// oftenLate is more rounds than a single pause of a process makes late; seldomLate is as many as a sound node may have.
+	// oftenLate is the number of late rounds that makes a score bad, and is more than a single process pause causes.
+	// seldomLate is the number that a healthy node may have.
 	oftenLate, seldomLate = 10, 2
-	// oftenLost is more long messages in a row than a partition, or connections that a firewall has forgotten, can lose.
+	// oftenLost is the number of consecutive lost long messages that indicates an MTU problem. A partition, or a firewall that has
+	// dropped idle connections, loses fewer.
 	oftenLost = 3
-	// alwaysLost leaves a peer the time to find that the fault is its own.
+	// alwaysLost is the number at which alertLinkMTU is raised. It leaves the peer time to find that the fault is its own.
 	alwaysLost = 2 * oftenLost
-	// A node stays slow for firstHold after the last sign of that. A node may be slow only under the load of a leader, so each relapse
-	// within maxHold makes the hold four times as long.
+	// A node still counts as slow for a hold time after the last evidence, initially firstHold. It may be slow only under a
+	// leader's load, so each relapse within maxHold quadruples the hold time, up to maxHold.
 	firstHold, maxHold = time.Minute, 16 * time.Minute
 )
 
-// probe is the result of a question to a peer.
+// probe is the result of probing one peer.
 type probe struct {
 	peer     string
 	answered bool
 	took     time.Duration
 	score    score
-	// The long message has come back, or was sent and has not. Both are false if it was not sent.
+	// echoed means that the long message came back, and lost that it was sent but did not. Both are false if it was not sent.
 	echoed, lost bool
 }
 
-// link is how the probes of one peer have gone.
+// link summarizes the recent probes of one peer.
 type link struct {
 	late history
-	// Since the last echo, up to alwaysLost: the rounds, and the long messages that were lost.
+	// The number of rounds and of lost long messages since the last echo, each capped at alwaysLost.
 	rounds, lost uint8
-	peerLoses    bool // with its other peer too, by its last answer
+	peerLoses    bool // the peer's last score shows that it loses long messages with its own peers too
 }
 
 func (l link) add(p probe) link {
@@ -53,18 +57,18 @@ func (l link) add(p probe) link {
 	return l
 }
 
-// round is what a node has measured at one time.
+// round holds the measurements of one round.
 type round struct {
 	at      time.Time
 	probes  [2]probe
-	sync    time.Duration // the mean since the round before; 0 if there was none
-	reads   time.Duration // that slow reads have taken since the round before
-	overdue time.Duration // at its beginning
+	sync    time.Duration // the mean Raft log sync duration since the previous round; 0 without syncs
+	reads   time.Duration // the total duration of slow reads since the previous round
+	overdue time.Duration // how late the round started
 }
 
 // judge decides from rounds whether a node is slow. It has no clock, disk or network.
 type judge struct {
-	links        map[string]link // to the peers of the last round
+	links        map[string]link // by ID, for the peers of the last round
 	disk, pauses history
 	score        score
 
@@ -73,14 +77,14 @@ type judge struct {
 	until time.Time // when the hold ends, or has ended
 }
 
-// observe takes in a round.
+// observe updates the score and the verdict with a round's measurements.
 func (j *judge) observe(r round) {
 	a, b := r.probes[0], r.probes[1]
 	toA, toB := j.links[a.peer].add(a), j.links[b.peer].add(b)
 	j.links, j.disk = map[string]link{a.peer: toA, b.peer: toB}, j.disk.add(r.sync >= lateSync || r.reads >= lateReads)
 	j.pauses = j.pauses.add(r.overdue >= lateStart)
 	j.score = score{network: min(toA.late.count(), toB.late.count()), disk: j.disk.count(), pauses: j.pauses.count()}
-	// The long requests of callers may keep one peer from answering at all.
+	// Losses to one peer suffice if neither has echoed, because callers' long requests may keep the other from answering at all.
 	j.score.lost = min(max(toA.lost, toB.lost), toA.rounds, toB.rounds)
 
 	held := r.at.Before(j.until)

@@ -16,25 +16,26 @@ import (
 )
 
 const (
-	// calmInterval is between rounds while none is late, so that a cluster at rest stays cheap.
+	// calmInterval is the time between rounds while no recent round was late, which keeps an idle cluster cheap.
+	// alertInterval applies otherwise.
 	calmInterval, alertInterval = 5 * time.Second, time.Second
-	// probeTimeout is longer than any round trip with which a node can stay leader.
+	// probeTimeout bounds the probes of one round. A node with a longer round trip could not stay leader anyway.
 	probeTimeout = 2 * time.Second
-	// longBytes fills a jumbo frame.
+	// longBytes is the size of the long message. It is large enough to fill a jumbo frame.
 	longBytes = 10 << 10
 )
 
 // Config connects a Monitor to its node.
 type Config struct {
 	Self string
-	// Peers returns the other members that are up, sorted, and whether those among them that would lead are a majority of all members.
+	// Peers returns the other live members, sorted, and whether those of them that are willing to lead are a majority of all members.
 	Peers func() (up []string, mayYield bool)
-	// Pool reaches a peer at its Address without a detour, which would measure another node.
+	// Pool calls a peer directly at its Address. A relayed request would measure the relay too.
 	Pool    *peer.Pool
 	Address func(node string) (string, error)
-	// Method returns the Monitor.Answer of a peer, and the stream Echo its request.
+	// Method is the RPC method that returns a peer's Monitor.Answer. Echo is the stream method that sends its request back.
 	Method, Echo uint8
-	// Syncs returns the syncs of the raft log since the start.
+	// Syncs returns the number and total duration of the Raft log's syncs since the start.
 	Syncs func() base.Timings
 	// SlowReads returns the time that slow reads of the disk have taken since the start.
 	SlowReads func() time.Duration
@@ -42,10 +43,10 @@ type Config struct {
 	Alert func(name, message string, active bool)
 }
 
-// Monitor compares a node with its peers. The zero Monitor is that of a sound node. It is safe for concurrent use.
+// Monitor compares a node with its peers. The zero Monitor reports a healthy node. It is safe for concurrent use.
 type Monitor struct {
 	yields atomic.Bool
-	reset  atomic.Bool           // the next round begins anew
+	reset  atomic.Bool           // makes the next round discard the history
 	score  atomic.Pointer[score] // nil before the first round
 }
 
@@ -66,7 +67,7 @@ func (m *Monitor) Answer() []byte {
 	return score{}.encode()
 }
 
-// Run makes rounds until ctx ends.
+// Run measures in rounds until ctx is done.
 func (m *Monitor) Run(ctx context.Context, cfg Config) {
 	var j judge
 	var raised alerting.Raised
@@ -75,7 +76,7 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 		if j.isCalm() {
 			interval = calmInterval
 		}
-		due := time.Now().Add(interval*3/4 + rand.N(interval/2)) // out of step with regular pauses
+		due := time.Now().Add(interval*3/4 + rand.N(interval/2)) // jitter avoids locking step with periodic pauses
 		select {
 		case <-ctx.Done():
 			return
@@ -99,7 +100,8 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 	}
 }
 
-// probeNeighbours probes the two peers that follow this node by name. With one peer nobody could tell who is slow.
+// probeNeighbours probes the two peers that follow this node in ID order. With fewer peers it probes none, since two nodes cannot
+// tell which of them is slow.
 func (c *Config) probeNeighbours(ctx context.Context, up []string) (probes [2]probe) {
 	if len(up) < len(probes) {
 		return probes
@@ -115,8 +117,8 @@ func (c *Config) probeNeighbours(ctx context.Context, up []string) (probes [2]pr
 	return probes
 }
 
-// probe asks a peer for its score, and after a prompt answer for the echo of a long message. A stream has a connection of
-// its own, so a lost message holds up no calls.
+// probe asks a peer for its score. If the answer is prompt, it also asks the peer to echo a long message. The echo uses a stream,
+// which has its own connection, so that a lost message does not block calls.
 func (c *Config) probe(ctx context.Context, node string) probe {
 	p, began := probe{peer: node}, time.Now()
 	addr, err := c.Address(node)

@@ -18,10 +18,10 @@ func (h history) add(late bool) history {
 
 func (h history) count() uint8 { return uint8(bits.OnesCount64(uint64(h))) }
 
-// score says how a node has done in its last rounds, with the better of its two peers.
+// score summarizes a node's recent rounds. The network count is that of the better of its two links.
 type score struct {
-	network, disk, pauses uint8 // late rounds
-	lost                  uint8 // long messages in a row
+	network, disk, pauses uint8 // the number of late rounds, by cause
+	lost                  uint8 // the number of consecutive lost long messages
 }
 
 const scoreVersion = 1
