@@ -18,7 +18,7 @@ const (
 
 // markLog writes a higher mark to the Raft log, and then saves the same mark in MEMBERSHIP. A log whose mark is lower than that
 // in MEMBERSHIP is therefore stale. If either write fails, the previous mark stays valid.
-// Start, renumberLoop and Close call markLog, never concurrently, and only for a directory that is not outdated.
+// Start, renewBootLoop and Close call markLog, never concurrently, and only for a directory that is not outdated.
 func (c *Cluster) markLog(ctx context.Context, host *replication.Host) {
 	if host.Err() != nil {
 		return

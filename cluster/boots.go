@@ -52,8 +52,8 @@ func (c *Cluster) registerBoot(ctx context.Context) error {
 	return c.saveLocked()
 }
 
-// renumber gives the directory a new boot number: first on the disk, then in the catalog.
-func (c *Cluster) renumber(ctx context.Context) error {
+// renewBoot gives the directory a new boot number: first on the disk, then in the catalog.
+func (c *Cluster) renewBoot(ctx context.Context) error {
 	c.membershipMu.Lock()
 	c.membership.NextBoot(c.cfg.Clock())
 	err := c.saveLocked()
@@ -64,9 +64,9 @@ func (c *Cluster) renumber(ctx context.Context) error {
 	return c.registerBoot(ctx)
 }
 
-// renumberLoop calls markLog and renumber periodically. A failed registration is not retried, since the next renewal replaces it.
+// renewBootLoop calls markLog and renewBoot periodically. A failed registration is not retried, since the next renewal replaces it.
 // It returns true as soon as the node has to register again, and false when the node stops.
-func (c *Cluster) renumberLoop(ctx context.Context) (again bool) {
+func (c *Cluster) renewBootLoop(ctx context.Context) (again bool) {
 	for last := time.Now(); ; {
 		changed, state := c.catalog.Changed(), c.catalog.State()
 		if c.mustRegister(state) {
@@ -87,20 +87,20 @@ func (c *Cluster) renumberLoop(ctx context.Context) (again bool) {
 		}
 		c.markLog(ctx, c.host.Load())
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
-		if err := c.renumber(attempt); err != nil {
+		if err := c.renewBoot(attempt); err != nil {
 			c.cfg.Logger.Info("failed to register a new boot number", "error", err)
 		}
 		cancel()
 	}
 }
 
-// renumberAtClose gives the directory a final boot number, if the catalog has a leader. This makes a copy that was taken while
+// renewBootAtClose gives the directory a final boot number, if the catalog has a leader. This makes a copy that was taken while
 // the node was running detectable as outdated.
-func (c *Cluster) renumberAtClose(host *replication.Host) {
+func (c *Cluster) renewBootAtClose(host *replication.Host) {
 	if host.Err() != nil || !c.gossipView().Alive[c.leaderNode(base.CatalogGroup)] {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lastBootTimeout)
 	defer cancel()
-	_ = c.renumber(ctx) // the number is saved locally even if its registration fails
+	_ = c.renewBoot(ctx) // the number is saved locally even if its registration fails
 }

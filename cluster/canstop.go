@@ -15,7 +15,7 @@ import (
 // unfit maps nodes whose votes must not be counted to the reason. It fails with ErrNotFound for an unknown node.
 func (c *Cluster) CanStop(ctx context.Context, node string, unfit map[string]string) (base.StopCheck, error) {
 	check := base.StopCheck{Node: node, Shards: []int{}}
-	o, err := c.observeOrRecall(ctx)
+	o, err := c.observeOrUseCached(ctx)
 	if err != nil {
 		return check, err
 	}
@@ -38,7 +38,7 @@ func (c *Cluster) CanStop(ctx context.Context, node string, unfit map[string]str
 		if time.Since(began) >= stopCheckTime || c.sleep(ctx, tick/5) != nil {
 			return check, nil
 		}
-		if o, err = c.observeOrRecall(ctx); err != nil {
+		if o, err = c.observeOrUseCached(ctx); err != nil {
 			return check, err
 		}
 	}

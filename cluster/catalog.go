@@ -86,7 +86,7 @@ func (c *Cluster) refreshCatalog(ctx context.Context) {
 func (c *Cluster) refreshFromShard(ctx context.Context) error {
 	began, host := time.Now(), c.host.Load()
 	compared := host.Checker.Compared(base.CatalogShard)
-	if !compared.Equal(c.reread) {
+	if !compared.Equal(c.rereadAfterCheck) {
 		host.AvoidOutvoted()
 	} else if !c.catalogLost && c.catalog.State().Founded() {
 		same, err := c.unchangedCatalog(ctx)
@@ -105,20 +105,20 @@ func (c *Cluster) refreshFromShard(ctx context.Context) error {
 	if state, err := catalog.Build(items); err != nil {
 		c.cfg.Logger.Error("the catalog cannot be read", "error", err)
 	} else if state.Founded() && c.isOurs(state) && !c.catalog.Forgets(state) {
-		if err := c.replaceWrongCopies(ctx, state); err != nil {
+		if err := c.invalidateWrongCaches(ctx, state); err != nil {
 			return err
 		}
 		c.catalogLost = false
 		c.catalog.Update(state)
 		c.policy.Confirm(began)
 	}
-	c.reread = compared
+	c.rereadAfterCheck = compared
 	return nil
 }
 
-// replaceWrongCopies advances the epoch if the cached catalog contradicts the one just read from the shard. Other nodes may have
+// invalidateWrongCaches advances the epoch if the cached catalog contradicts the one just read from the shard. Other nodes may have
 // cached the same wrong records, and only a new epoch makes all nodes read and save the catalog again.
-func (c *Cluster) replaceWrongCopies(ctx context.Context, read *catalog.State) error {
+func (c *Cluster) invalidateWrongCaches(ctx context.Context, read *catalog.State) error {
 	if !c.catalog.State().Contradicts(read) {
 		return nil
 	}

@@ -36,7 +36,7 @@ func (c *Cluster) setMayLead(ctx context.Context, node string, may bool) error {
 	}
 	_, err := c.callTwice(ctx, node, methodLead, request)
 	if e, ok := errors.AsType[*peer.CallError](err); ok && e.Sent {
-		return goesOn(fmt.Errorf("node %s did not confirm the request, retry the call: %w", node, err))
+		return withUnknownOutcome(fmt.Errorf("node %s did not confirm the request, retry the call: %w", node, err))
 	} else if ok {
 		return fmt.Errorf("node %s is unreachable, retry when it responds (a restart also lets it lead again): %w", node, err)
 	}
@@ -88,7 +88,7 @@ func (c *Cluster) mayLead(may bool) error {
 		return g.Group != base.CatalogGroup && len(state.ShardsOf(g.Group)) == 0
 	}
 	if left := len(slices.DeleteFunc(host.Led(), idle)); left > 0 {
-		return goesOn(fmt.Errorf("%w: node %s still leads %d raft groups because no other node can take over now; it will keep trying",
+		return withUnknownOutcome(fmt.Errorf("%w: node %s still leads %d raft groups because no other node can take over now; it will keep trying",
 			base.ErrUnavailable, c.cfg.NodeID, left))
 	}
 	return nil

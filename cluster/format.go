@@ -99,7 +99,7 @@ func (f format) interrupted(begun bool, err error) error {
 	if !f.explicit || !begun {
 		return err
 	}
-	return goesOn(fmt.Errorf("%w; finalization has begun, and completes once all nodes are running this release", err))
+	return withUnknownOutcome(fmt.Errorf("%w; finalization has begun, and completes once all nodes are running this release", err))
 }
 
 // markMembers asks the nodes to mark their directories with format f.

@@ -14,17 +14,17 @@ import (
 // Nothing in this loop may use the disk.
 func (c *Cluster) hangLoop(ctx context.Context) {
 	host := c.host.Load()
-	var hung, spared time.Time // when the disk last hung, and when others last led all groups
+	var hung, othersLed time.Time // when the disk last hung, and when others last led all groups
 	for c.poll(ctx) == nil {
 		if _, hangs := host.Store.Watchdog().Look(); hangs {
 			hung = time.Now()
 		}
-		c.hangs.Store(time.Since(hung) < stableTime) // a failing disk tends to hang repeatedly
-		if c.hangs.Load() && c.othersLead(ctx) {
-			spared = time.Now()
+		c.diskHangs.Store(time.Since(hung) < stableTime) // a failing disk tends to hang repeatedly
+		if c.diskHangs.Load() && c.othersLead(ctx) {
+			othersLed = time.Now()
 		}
 		before := c.withdrawn()
-		host.Withdraw(c.hangs.Load() && time.Since(spared) < attemptTimeout) // attemptTimeout outlasts an election
+		host.Withdraw(c.diskHangs.Load() && time.Since(othersLed) < attemptTimeout) // attemptTimeout outlasts an election
 		if !before && c.withdrawn() {
 			c.publishMeta()
 			c.server.Disconnect() // so that callers waiting for this disk retry on other nodes

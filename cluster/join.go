@@ -83,7 +83,7 @@ func (c *Cluster) findCluster(ctx context.Context) error {
 			return fmt.Errorf("%w: this node already agreed to bootstrap a cluster with other nodes; list them as peers again", base.ErrInvalid)
 		}
 		c.newMember = true
-		c.foundWith(c.cfg.Lineage+newID()[len(c.cfg.Lineage):], c.cfg.Shards, []founder{c.self()})
+		c.setNewCluster(c.cfg.Lineage+newID()[len(c.cfg.Lineage):], c.cfg.Shards, []founder{c.self()})
 		if err := c.awaitListing(ctx); err != nil { // with the new cluster ID set, members that probe this node notice another cluster
 			return err
 		}
@@ -100,7 +100,7 @@ func (c *Cluster) findCluster(ctx context.Context) error {
 		for _, p := range res.Founded.Founders {
 			founders = append(founders, founder{ID: p.Node, Directory: p.Directory, Addr: p.Addr, Zone: p.Zone})
 		}
-		c.foundWith(res.Founded.ID, res.Founded.Settings.Shards, founders)
+		c.setNewCluster(res.Founded.ID, res.Founded.Settings.Shards, founders)
 	}
 	var err error
 	if c.firstFormat, err = c.chooseFirstFormat(ctx); err != nil {
@@ -131,8 +131,8 @@ func (c *Cluster) self() founder {
 	return founder{ID: c.cfg.NodeID, Directory: c.membership.Directory, Addr: c.cfg.Address, Zone: c.cfg.Zone}
 }
 
-// foundWith records, in memory, that this node is bootstrapping the given cluster with the given founders.
-func (c *Cluster) foundWith(cluster string, shards int, founders []founder) {
+// setNewCluster records, in memory, that this node is bootstrapping the given cluster with the given founders.
+func (c *Cluster) setNewCluster(cluster string, shards int, founders []founder) {
 	if shards == 0 {
 		shards = DefaultShards
 	}
@@ -153,7 +153,7 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 	var last error
 	sent := false // whether a member may have applied one of the requests
 	began := time.Now()
-	for told := began; ; {
+	for lastLogged := began; ; {
 		var reasons []error
 		for _, addr := range slices.Concat(m.Addresses, c.cfg.Peers) { // the announced addresses may be outdated
 			attempt, cancel := context.WithTimeout(ctx, attemptTimeout) // this member may lack a quorum that another one has
@@ -170,9 +170,9 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 		if last == nil || ctx.Err() == nil { // keep the previous errors if ctx interrupted this round
 			last = errors.Join(reasons...)
 		}
-		if time.Since(told) >= joinReminder {
+		if time.Since(lastLogged) >= joinReminder {
 			c.cfg.Logger.Log(ctx, bootstrap.WaitLevel(time.Since(began)), "no member has accepted this node yet", "error", last)
-			told = time.Now()
+			lastLogged = time.Now()
 		}
 		if c.poll(ctx) == nil {
 			continue
@@ -208,7 +208,7 @@ func mayHaveJoined(err error) error {
 	if err == nil {
 		return nil
 	}
-	return goesOn(fmt.Errorf("%w; the node may already be a member, so open it again with this directory", err))
+	return withUnknownOutcome(fmt.Errorf("%w; the node may already be a member, so open it again with this directory", err))
 }
 
 // saveJoined saves the node's membership, and the encoded catalog in buf that the join returned.
@@ -242,7 +242,7 @@ func (c *Cluster) registerLoop(ctx context.Context) {
 		err := c.register(ctx)
 		if err == nil {
 			c.wakeRefresh()
-			if !c.renumberLoop(ctx) {
+			if !c.renewBootLoop(ctx) {
 				return
 			}
 			continue

@@ -15,22 +15,22 @@ import (
 // alertLinkDown, followed by the ID of the other node, is raised at both ends of a broken network link.
 const alertLinkDown = "link_down:"
 
-// cutTime is how long a link must be broken before leaders move and an alert is raised. A busy node may just be slow to answer.
-const cutTime = 3 * time.Second
+// linkDownDelay is how long a link must be broken before leaders move and an alert is raised. A busy node may just be slow to answer.
+const linkDownDelay = 3 * time.Second
 
 // linkLoop tests the links to nodes that failed to answer a request, and retests broken links until they work again.
 func (c *Cluster) linkLoop(ctx context.Context) {
 	var raised alerts
-	var again <-chan time.Time // the retest timer; new doubts must not reset it, since a dead node causes them endlessly
+	var retest <-chan time.Time // the retest timer; new doubts must not reset it, since a dead node causes them endlessly
 	for {
-		if again == nil && len(c.links.Cut(0)) > 0 {
-			again = time.After(2 * tick)
+		if retest == nil && len(c.links.Cut(0)) > 0 {
+			retest = time.After(2 * tick)
 		}
 		select {
 		case node := <-c.links.Doubted:
 			c.checkLink(ctx, node)
-		case <-again:
-			again = nil
+		case <-retest:
+			retest = nil
 			for node := range c.links.Cut(0) {
 				c.checkLink(ctx, node)
 			}
@@ -45,7 +45,7 @@ func (c *Cluster) linkLoop(ctx context.Context) {
 // updateLinkAlerts raises an alert for each broken link, and clears the alerts of links that work again.
 func (c *Cluster) updateLinkAlerts(a *alerts) {
 	due := map[string]string{}
-	for node, through := range c.links.Cut(cutTime) {
+	for node, through := range c.links.Cut(linkDownDelay) {
 		due[alertLinkDown+node] = fmt.Sprintf("the network between %s and %s is partitioned; requests are relayed through %s", c.cfg.NodeID, node, through)
 	}
 	a.SetOnly(c.cfg.Alert, due)
@@ -68,7 +68,7 @@ func (c *Cluster) checkLink(ctx context.Context, node string) {
 // isCutOff reports whether this node should refuse to lead because it reaches some node only through a relay that could lead.
 func (c *Cluster) isCutOff() bool {
 	view := c.lastGossip.Load()
-	for _, through := range c.links.Cut(cutTime) {
+	for _, through := range c.links.Cut(linkDownDelay) {
 		if !view.RefusesToLead[through] {
 			return true
 		}

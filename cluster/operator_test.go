@@ -144,7 +144,7 @@ func TestImpossibleGroupsAreForgotten(t *testing.T) {
 	if _, err := c.edit(h.ctx, func(s *catalog.State) ([]base.Write, error) { return s.WantGroups(1) }); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(2 * regroupingRest)
+	time.Sleep(2 * regroupingBackoff)
 	if wanted, waits := h.state().Regrouping().Wanted, c.wakeReconciler(h.ctx); wanted != 0 || waits != "" {
 		t.Errorf("%d groups are wanted: %s", wanted, waits)
 	}

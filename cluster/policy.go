@@ -223,7 +223,7 @@ func (c *Cluster) pushTo(ctx context.Context, n *catalog.NodeRecord, state []byt
 // awaitSaved waits up to pushTimeout until followLoop has tried to save state or a newer catalog. It returns at once if this node
 // has not cached such a catalog, or if its disk hangs.
 func (c *Cluster) awaitSaved(ctx context.Context, state *catalog.State) {
-	for end := time.Now().Add(pushTimeout); time.Now().Before(end) && c.catalog.State().Epoch() >= state.Epoch() && !c.hangs.Load(); {
+	for end := time.Now().Add(pushTimeout); time.Now().Before(end) && c.catalog.State().Epoch() >= state.Epoch() && !c.diskHangs.Load(); {
 		ended := c.saveEnded.Changed()
 		if c.saveTried.Load() >= uint64(state.Epoch()) || c.wait(ctx, time.Until(end), ended, nil) != nil {
 			return

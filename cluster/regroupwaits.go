@@ -17,8 +17,8 @@ type regroupWait struct {
 	since  time.Time
 }
 
-// setWaits records why regrouping is blocked. reason is "" if no regrouping is needed, or if it is making progress.
-func (c *Cluster) setWaits(reason string) {
+// setRegroupBlocked records why regrouping is blocked. reason is "" if no regrouping is needed, or if it is making progress.
+func (c *Cluster) setRegroupBlocked(reason string) {
 	r := c.reconciler
 	if reason == "" {
 		r.waits.Store(nil)
@@ -34,11 +34,11 @@ func (c *Cluster) setWaits(reason string) {
 // regroupingFailed counts an attempt to regroup that has failed: the time to the next one doubles.
 func (c *Cluster) regroupingFailed(cause error) {
 	r := c.reconciler
-	r.givenUp = min(r.givenUp+1, maxDoublings)
-	if r.inPieces && r.givenUp >= maxFailedPieces {
+	r.failedAttempts = min(r.failedAttempts+1, maxDoublings)
+	if r.inPieces && r.failedAttempts >= maxFailedPieces {
 		r.wholeSince = time.Now()
 	}
-	c.setWaits(cause.Error())
+	c.setRegroupBlocked(cause.Error())
 }
 
 // RegroupWaits returns why a needed regrouping is blocked, and for how long it has been. The reason is "" if nothing is blocked,
@@ -55,22 +55,22 @@ func (c *Cluster) RegroupWaits() (reason string, since time.Duration) {
 // a whole group may take longer than all those attempts, and the Raft log grows in the meantime.
 const maxRefusals, maxFailedPieces = 2, 5
 
-// refuseGroups discards an operator's group count once the nodes have repeatedly failed to start that many groups, although all
+// discardGroupCount discards an operator's group count once the nodes have repeatedly failed to start that many groups, although all
 // of them respond. Otherwise they would keep trying, and have no time for other work. The catalog already rejects counts that
 // no node can run, so this only matters for unusually slow nodes.
-func (c *Cluster) refuseGroups(ctx context.Context, o *placement.Observation, m catalog.Regrouping) error {
-	if c.reconciler.givenUp < maxRefusals || m.Wanted != len(m.Targets) || o.Started(m) {
+func (c *Cluster) discardGroupCount(ctx context.Context, o *placement.Observation, m catalog.Regrouping) error {
+	if c.reconciler.failedAttempts < maxRefusals || m.Wanted != len(m.Targets) || o.Started(m) {
 		return nil
 	}
 	if slices.ContainsFunc(placement.Holders(o.State), o.Down) {
 		return nil
 	}
-	c.setWaits(fmt.Sprintf("the nodes did not start %d groups within %v; use fewer groups or add nodes", m.Wanted, prepareTimeout))
-	return c.forgetGroups(ctx, m.Wanted)
+	c.setRegroupBlocked(fmt.Sprintf("the nodes did not start %d groups within %v; use fewer groups or add nodes", m.Wanted, prepareTimeout))
+	return c.resetGroupCount(ctx, m.Wanted)
 }
 
-// forgetGroups makes the group count automatic again, unless an operator has since asked for a count other than wanted.
-func (c *Cluster) forgetGroups(ctx context.Context, wanted int) error {
+// resetGroupCount makes the group count automatic again, unless an operator has since asked for a count other than wanted.
+func (c *Cluster) resetGroupCount(ctx context.Context, wanted int) error {
 	_, err := c.edit(ctx, func(s *catalog.State) ([]base.Write, error) {
 		if s.Regrouping().Wanted != wanted {
 			return nil, nil

@@ -48,8 +48,8 @@ func (c *Cluster) snapshotWith(ctx context.Context, take snapshotFunc) (*replica
 		present, doubtful := c.gossipView().MayServe(after)
 		answering = c.othersThatAnswer(ctx, after, present)
 		present = append(present, answering...)
-		came := func(n string) bool { return !slices.Contains(nodes, n) }
-		same := err == nil && slices.EqualFunc(before.Members(), after.Members(), sameDirectory) && !slices.ContainsFunc(present, came)
+		isNew := func(n string) bool { return !slices.Contains(nodes, n) }
+		same := err == nil && slices.EqualFunc(before.Members(), after.Members(), sameDirectory) && !slices.ContainsFunc(present, isNew)
 		unnoticed := errors.Is(failed, base.ErrUnavailable) && time.Since(began) < noticeTimeout
 		undecided := suspect || doubtful || unnoticed || len(present) < len(nodes) // gossip may yet drop the node that caused the failure
 		if same && (failed == nil || !undecided || time.Since(began) > giveUpTimeout) {
@@ -89,14 +89,14 @@ func (c *Cluster) takeSnapshot(ctx context.Context, take snapshotFunc, nodes []s
 	return snapshot, err
 }
 
-// othersThatAnswer returns the members that answer a request, other than the given ones. Gossip may wrongly consider them dead.
+// othersThatAnswer returns the members that answer a request, other than those in except. Gossip may wrongly consider them dead.
 // A running node that does not pause for the snapshot could carry a transaction's decision from one group to another that has
 // not paused yet, which would make the snapshot inconsistent.
-func (c *Cluster) othersThatAnswer(ctx context.Context, s *catalog.State, beside []string) []string {
+func (c *Cluster) othersThatAnswer(ctx context.Context, s *catalog.State, except []string) []string {
 	if s == nil { // the catalog could not be read
 		return nil
 	}
-	others := slices.DeleteFunc(placement.MemberIDs(s), func(id string) bool { return slices.Contains(beside, id) })
+	others := slices.DeleteFunc(placement.MemberIDs(s), func(id string) bool { return slices.Contains(except, id) })
 	return slices.Collect(maps.Keys(c.askStatus(ctx, others...)))
 }
 

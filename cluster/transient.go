@@ -184,7 +184,7 @@ func (c *Cluster) beginLeave(ctx context.Context) error {
 			return nil
 		case failed != nil:
 			return failed
-		case refusal == nil && !isPassing(err) && !errors.Is(err, base.ErrConflict):
+		case refusal == nil && !isTemporary(err) && !errors.Is(err, base.ErrConflict):
 			return err
 		}
 		if ended := c.poll(ctx); ended != nil { // wait until another node is active, or this one has rejoined

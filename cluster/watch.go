@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// watched is the number of members that each node probes, namely those that follow it in ID order. In a large cluster, several
+	// maxWatched is the number of members that each node probes, namely those that follow it in ID order. In a large cluster, several
 	// nodes thus watch each member. In a small one, every node watches all others.
-	watched = 16
+	maxWatched = 16
 	// watchInterval is the time between probes of a watched node, unless presenceInterval applies.
 	watchInterval = 2 * tick
 	// watchTimeout bounds a probe of a watched node.
@@ -35,7 +35,7 @@ func (c *Cluster) watchLoop(ctx context.Context) {
 
 // watchedMembers returns the members that this node is responsible for probing.
 func (c *Cluster) watchedMembers() []string {
-	return placement.Successors(c.Members(), c.cfg.NodeID, watched)
+	return placement.Successors(c.Members(), c.cfg.NodeID, maxWatched)
 }
 
 // noteCrashes reads the results of the probes, and reports whether a watched member has crashed or come back.

@@ -11,7 +11,7 @@ import (
 )
 
 func TestSuccessors(t *testing.T) {
-	successors := func(all []string, of string) []string { return placement.Successors(all, of, watched) }
+	successors := func(all []string, of string) []string { return placement.Successors(all, of, maxWatched) }
 	if got := successors([]string{"c", "a", "d", "b"}, "c"); !slices.Equal(got, []string{"d", "a", "b"}) {
 		t.Errorf("of c: %q", got)
 	}
@@ -26,7 +26,7 @@ func TestSuccessors(t *testing.T) {
 		}
 	}
 	for _, node := range many {
-		if watchers[node] != watched {
+		if watchers[node] != maxWatched {
 			t.Errorf("%s is watched by %d nodes", node, watchers[node])
 		}
 	}

@@ -25,7 +25,7 @@ func (p *placement) shares() {
 		return min(max(level*float64(nodes[zone]), least[zone]), most[zone])
 	}
 	total, all := 0.0, 1.0
-	for _, s := range p.shards {
+	for _, s := range p.groups {
 		total += float64(s.size * s.load)
 		all += float64(s.load)
 	}
@@ -64,7 +64,7 @@ func aroundMean(mean float64) (least, most float64) {
 func (p *placement) replicaLoads(total float64) (small, mean, large float64) {
 	replicas := 0
 	small = math.Inf(1)
-	for _, s := range p.shards {
+	for _, s := range p.groups {
 		if s.load > 0 {
 			replicas += s.size
 			small, large = min(small, float64(s.load)), max(large, float64(s.load))
@@ -91,7 +91,7 @@ func (p *placement) zoneBounds() (nodes []int, least, most []float64) {
 		}
 		return sum
 	}
-	for _, s := range p.shards {
+	for _, s := range p.groups {
 		level := 0
 		for level < s.size && at(level+1) <= s.size {
 			level++
@@ -146,21 +146,21 @@ func (p *placement) byLoad() (givers, takers []int) {
 		givers = append(givers, i)
 	}
 	takers = slices.Clone(givers)
-	slices.SortStableFunc(givers, func(a, b int) int { return cmp.Compare(p.less(b, 1), p.less(a, 1)) })
-	slices.SortStableFunc(takers, func(a, b int) int { return cmp.Compare(p.more(a, 1), p.more(b, 1)) })
+	slices.SortStableFunc(givers, func(a, b int) int { return cmp.Compare(p.marginalSaving(b, 1), p.marginalSaving(a, 1)) })
+	slices.SortStableFunc(takers, func(a, b int) int { return cmp.Compare(p.marginalCost(a, 1), p.marginalCost(b, 1)) })
 	return givers, takers
 }
 
 // move moves the most suitable replica from one node to another, and reports whether it found one. The move must reduce the
 // imbalance, and must not worsen the group's spread over zones.
 func (p *placement) move(from, to int) bool {
-	if from == to || p.nodes[to].State != NodeActive || p.more(to, 1) >= p.less(from, 1) {
+	if from == to || p.nodes[to].State != NodeActive || p.marginalCost(to, 1) >= p.marginalSaving(from, 1) {
 		return false
 	}
 	zf, zt := p.zone[from], p.zone[to]
-	var best *shardPlacement
-	for _, s := range p.shards {
-		if !s.in[from] || s.in[to] || p.spreadGain(s, zf, zt) < 0 || p.gain(s, from, to) <= 0 {
+	var best *groupTarget
+	for _, s := range p.groups {
+		if !s.placed[from] || s.placed[to] || p.spreadGain(s, zf, zt) < 0 || p.gain(s, from, to) <= 0 {
 			continue
 		}
 		if best == nil || p.better(s, best, from, to) {
@@ -176,13 +176,13 @@ func (p *placement) move(from, to int) bool {
 }
 
 // gain returns by how much a move reduces the imbalance.
-func (p *placement) gain(s *shardPlacement, from, to int) float64 {
-	return float64(s.load) * (p.less(from, s.load) - p.more(to, s.load))
+func (p *placement) gain(s *groupTarget, from, to int) float64 {
+	return float64(s.load) * (p.marginalSaving(from, s.load) - p.marginalCost(to, s.load))
 }
 
 // better reports whether group a should be moved rather than b. It prefers the lower cost, then the greater gain, and then the
 // group whose rendezvous score improves more.
-func (p *placement) better(a, b *shardPlacement, from, to int) bool {
+func (p *placement) better(a, b *groupTarget, from, to int) bool {
 	if ca, cb := cost(a, from, to), cost(b, from, to); ca != cb {
 		return ca < cb
 	}
@@ -194,7 +194,7 @@ func (p *placement) better(a, b *shardPlacement, from, to int) bool {
 
 // cost ranks a move by the data transfer that it adds. It is 0 if the destination already has a replica, 1 if the move only
 // redirects a transfer that is planned anyway, and 2 if it needs a new transfer.
-func cost(s *shardPlacement, from, to int) int {
+func cost(s *groupTarget, from, to int) int {
 	switch {
 	case s.had[to]:
 		return 0

@@ -30,16 +30,16 @@ func Leaders(nodes []Node, groups []GroupPlacement, target [][]string) []string 
 
 // leadership is the working state of Leaders. Nodes are indexes into nodes, and groups are indexes into Leaders' argument.
 type leadership struct {
-	nodes []string // the IDs of the active nodes, sorted
-	order []int    // the data groups, ordered by ID
-	can   [][]int  // by group: the nodes that may lead it
-	leads []int    // by group: the chosen leader, or -1
-	led   [][]int  // by node: the data groups that it leads
-	total int      // the number of data groups that have a leader
+	nodes    []string // the IDs of the active nodes, sorted
+	order    []int    // the data groups, ordered by ID
+	eligible [][]int  // by group: the nodes that may lead it
+	leads    []int    // by group: the chosen leader, or -1
+	led      [][]int  // by node: the data groups that it leads
+	total    int      // the number of data groups that have a leader
 }
 
 func newLeadership(nodes []Node, groups []GroupPlacement, target [][]string) *leadership {
-	l := &leadership{can: make([][]int, len(groups)), leads: make([]int, len(groups))}
+	l := &leadership{eligible: make([][]int, len(groups)), leads: make([]int, len(groups))}
 	for _, n := range sortedNodes(nodes) {
 		if n.State == NodeActive {
 			l.nodes = append(l.nodes, n.ID)
@@ -50,14 +50,14 @@ func newLeadership(nodes []Node, groups []GroupPlacement, target [][]string) *le
 	ranks := zoneRanksOf(nodes)
 	for i := range groups {
 		l.leads[i] = -1
-		l.can[i] = l.preferred(l.candidates(states, &groups[i], target[i]), ranks)
+		l.eligible[i] = l.preferred(l.candidates(states, &groups[i], target[i]), ranks)
 		if groups[i].ID != base.CatalogGroup {
 			l.order = append(l.order, i)
 		}
 	}
 	slices.SortStableFunc(l.order, func(a, b int) int { return cmp.Compare(groups[a].ID, groups[b].ID) })
-	if only >= 0 && len(l.can[only]) > 0 {
-		l.can[only] = []int{l.nearCallers(nodes, l.can[only], groups[only].Leader)}
+	if only >= 0 && len(l.eligible[only]) > 0 {
+		l.eligible[only] = []int{l.busiestCandidate(nodes, l.eligible[only], groups[only].Leader)}
 	}
 	for _, i := range l.order {
 		if n, ok := l.mayStay(&groups[i], i); ok {
@@ -65,7 +65,7 @@ func newLeadership(nodes []Node, groups []GroupPlacement, target [][]string) *le
 		}
 	}
 	for _, i := range l.order {
-		if l.leads[i] < 0 && len(l.can[i]) > 0 {
+		if l.leads[i] < 0 && len(l.eligible[i]) > 0 {
 			l.lead(i, l.leastLoaded(i))
 		}
 	}
@@ -75,19 +75,19 @@ func newLeadership(nodes []Node, groups []GroupPlacement, target [][]string) *le
 // mayStay returns the current leader of a group, and whether it may keep leading.
 func (l *leadership) mayStay(g *GroupPlacement, group int) (node int, ok bool) {
 	node, ok = slices.BinarySearch(l.nodes, g.Leader)
-	return node, ok && slices.Contains(l.can[group], node)
+	return node, ok && slices.Contains(l.eligible[group], node)
 }
 
 // leastLoaded returns the group's candidate that leads the fewest groups.
 func (l *leadership) leastLoaded(group int) int {
-	return slices.MinFunc(l.can[group], func(a, b int) int { return len(l.led[a]) - len(l.led[b]) })
+	return slices.MinFunc(l.eligible[group], func(a, b int) int { return len(l.led[a]) - len(l.led[b]) })
 }
 
 // leadCatalog chooses the catalog's leader, after all other leaders. Leading the catalog is little work, so it does not count
 // toward the balance, and the current leader stays if it may.
 func (l *leadership) leadCatalog(groups []GroupPlacement) {
 	for i := range groups {
-		if groups[i].ID != base.CatalogGroup || len(l.can[i]) == 0 {
+		if groups[i].ID != base.CatalogGroup || len(l.eligible[i]) == 0 {
 			continue
 		}
 		if n, ok := l.mayStay(&groups[i], i); ok {
@@ -133,9 +133,9 @@ func onlyGroup(groups []GroupPlacement) int {
 // fewCalls is the base-2 logarithm of eight calls per second, the highest rate that Node.Calls reports as 0.
 const fewCalls = 3
 
-// nearCallers returns the candidate that should lead the only group: the one with the most calls, unless the current leader is
+// busiestCandidate returns the candidate that should lead the only group: the one with the most calls, unless the current leader is
 // within one level of it.
-func (l *leadership) nearCallers(nodes []Node, candidates []int, leader string) int {
+func (l *leadership) busiestCandidate(nodes []Node, candidates []int, leader string) int {
 	calls := make(map[string]uint16, len(nodes))
 	for _, n := range nodes {
 		calls[n.ID] = max(n.Calls, fewCalls)
@@ -214,7 +214,7 @@ func (l *leadership) chain(from int, wanted func(node int) bool) bool {
 		var next []int
 		for _, n := range ring {
 			for _, g := range l.led[n] {
-				for _, to := range l.can[g] {
+				for _, to := range l.eligible[g] {
 					if !seen[to] {
 						seen[to], via[to] = true, g
 						next = append(next, to)

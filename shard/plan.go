@@ -17,7 +17,7 @@ import (
 // No step leaves a working group with fewer healthy voters than a quorum. No step removes a healthy voter before its replacement
 // votes. DESIGN.md explains the order of the steps.
 func Plan(nodes []Node, groups []GroupPlacement, target [][]string, leaders []string) (steps []Step, short bool) {
-	states, most := statesOf(nodes), maxBalanced
+	states, most := statesOf(nodes), maxBalanceGroups
 	ranks := zoneRanksOf(nodes)
 	var all []*groupPlan
 	for i := range groups {
@@ -25,7 +25,7 @@ func Plan(nodes []Node, groups []GroupPlacement, target [][]string, leaders []st
 		c.wrongZone = ranks[leaders[i]] < ranks[groups[i].Leader]
 		all = append(all, c)
 		if c.short() {
-			short, most = true, maxRepaired
+			short, most = true, maxRepairGroups
 		}
 	}
 	slices.SortStableFunc(all, func(a, b *groupPlan) int {

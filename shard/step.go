@@ -70,12 +70,12 @@ func (s Step) String() string {
 
 // The limits on concurrent work.
 const (
-	// maxRepaired is how many groups may have learners catching up while any group lacks a voter. It is enough to keep several
+	// maxRepairGroups is how many groups may have learners catching up while any group lacks a voter. It is enough to keep several
 	// nodes' disks busy, without hurting users.
-	maxRepaired = 8
-	// maxBalanced is the same limit while no group lacks a voter, since rebalancing is not urgent. It exceeds maxPerNode, so that
+	maxRepairGroups = 8
+	// maxBalanceGroups is the same limit while no group lacks a voter, since rebalancing is not urgent. It exceeds maxPerNode, so that
 	// one bad node cannot block all moves.
-	maxBalanced = 3
+	maxBalanceGroups = 3
 	// maxPerNode is how many learners a node may send snapshots to as a leader, and also how many may catch up on one node.
 	// With more concurrent snapshots, Raft's transport refuses some and then pauses all of them.
 	maxPerNode = 2

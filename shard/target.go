@@ -18,22 +18,22 @@ import (
 // new replicas, so a group that would need one of them gets fewer for now. Without any usable node, a group gets none.
 func Target(nodes []Node, groups []GroupPlacement) [][]string {
 	p := newPlacement(nodes, groups)
-	for _, s := range p.shards {
+	for _, s := range p.groups {
 		p.trim(s)
 	}
-	for _, s := range p.shards {
+	for _, s := range p.groups {
 		p.fill(s)
 	}
 	// Nothing moves for spread or balance while a node is suspect. It will soon be either back or gone, and each outcome calls for
 	// a different placement.
 	if !p.suspects {
-		for _, s := range p.shards {
+		for _, s := range p.groups {
 			p.spread(s)
 		}
 		p.balance()
 	}
 	target := make([][]string, len(groups))
-	for _, s := range p.shards {
+	for _, s := range p.groups {
 		target[s.index] = p.names(s)
 	}
 	return target
@@ -48,7 +48,7 @@ type placement struct {
 	ranks    int   // the highest rank plus one
 	suspects bool  // whether any node is suspect
 
-	shards []*shardPlacement // sorted by group ID, the catalog last
+	groups []*groupTarget // sorted by group ID, the catalog last
 
 	// Loads, measured in shards and indexed by node:
 	load  []int     // the total weight of its replicas in this placement
@@ -57,8 +57,8 @@ type placement struct {
 	hi    []float64 // and to at most this
 }
 
-// shardPlacement is the working placement of one Raft group.
-type shardPlacement struct {
+// groupTarget is the working placement of one Raft group.
+type groupTarget struct {
 	index  int // the index in Target's groups argument
 	group  base.GroupID
 	load   int       // the load that one replica adds to its node: the group's shard count, or 0 for the catalog
@@ -67,8 +67,8 @@ type shardPlacement struct {
 	voters int       // the number of voters among those replicas
 	silent []int     // the suspect nodes that have such a voter
 	stuck  []int     // suspect or full nodes that have a replica that does not vote yet
-	in     []bool    // by node: this placement puts a replica there
-	count  int       // the number of nodes that are set in the slice in
+	placed []bool    // by node: this placement puts a replica there
+	count  int       // the number of replicas in this placement
 	zones  []int     // by zone: the number of replicas that this placement puts there
 	score  []float64 // by node: its rendezvous score for the group
 }
@@ -92,9 +92,9 @@ func newPlacement(nodes []Node, groups []GroupPlacement) *placement {
 	p.load = make([]int, len(p.nodes))
 	states := statesOf(p.nodes)
 	for i := range groups {
-		p.shards = append(p.shards, p.observe(states, i, &groups[i]))
+		p.groups = append(p.groups, p.observe(states, i, &groups[i]))
 	}
-	slices.SortStableFunc(p.shards, func(a, b *shardPlacement) int {
+	slices.SortStableFunc(p.groups, func(a, b *groupTarget) int {
 		return cmp.Or(min(b.load, 1)-min(a.load, 1), int(a.group)-int(b.group))
 	})
 	p.shares()
@@ -102,11 +102,11 @@ func newPlacement(nodes []Node, groups []GroupPlacement) *placement {
 }
 
 // observe returns a group's initial placement, which consists of its existing replicas. They may be more than it should have.
-func (p *placement) observe(states states, index int, g *GroupPlacement) *shardPlacement {
+func (p *placement) observe(states states, index int, g *GroupPlacement) *groupTarget {
 	n := len(p.nodes)
-	s := &shardPlacement{
+	s := &groupTarget{
 		index: index, group: g.ID, load: g.weight(),
-		had: make([]bool, n), in: make([]bool, n), zones: make([]int, p.zones), score: make([]float64, n),
+		had: make([]bool, n), placed: make([]bool, n), zones: make([]int, p.zones), score: make([]float64, n),
 	}
 	eligible := 0
 	for i, node := range p.nodes {
@@ -159,9 +159,9 @@ func score(node string, group base.GroupID) float64 {
 	return -1 / math.Log(unit)
 }
 
-func (p *placement) names(s *shardPlacement) []string {
+func (p *placement) names(s *groupTarget) []string {
 	names := make([]string, 0, s.count)
-	for i, in := range s.in {
+	for i, in := range s.placed {
 		if in {
 			names = append(names, p.nodes[i].ID)
 		}
@@ -170,29 +170,30 @@ func (p *placement) names(s *shardPlacement) []string {
 }
 
 // put places a replica of a group on node.
-func (p *placement) put(s *shardPlacement, node int) {
-	s.in[node] = true
+func (p *placement) put(s *groupTarget, node int) {
+	s.placed[node] = true
 	s.count++
 	s.zones[p.zone[node]]++
 	p.load[node] += s.load
 }
 
 // take removes a group's replica from node.
-func (p *placement) take(s *shardPlacement, node int) {
-	s.in[node] = false
+func (p *placement) take(s *groupTarget, node int) {
+	s.placed[node] = false
 	s.count--
 	s.zones[p.zone[node]]--
 	p.load[node] -= s.load
 }
 
-// more returns the marginal cost, per shard, of adding a replica with the given load to a node. The cost is the increase in the
-// imbalance, which is the sum of load*load/(2*share) over all nodes. A move reduces the imbalance if more(to) < less(from).
-func (p *placement) more(node, load int) float64 {
+// marginalCost returns the marginal cost, per shard, of adding a replica with the given load to a node. The cost is the increase in the
+// imbalance, which is the sum of load*load/(2*share) over all nodes. A move reduces the imbalance if
+// marginalCost(to) < marginalSaving(from).
+func (p *placement) marginalCost(node, load int) float64 {
 	return (float64(p.load[node]) + float64(load)/2) / p.share[node]
 }
 
-// less returns the marginal saving, per shard, of removing a replica with the given load from a node. See more.
-func (p *placement) less(node, load int) float64 {
+// marginalSaving returns the marginal saving, per shard, of removing a replica with the given load from a node.
+func (p *placement) marginalSaving(node, load int) float64 {
 	return (float64(p.load[node]) - float64(load)/2) / p.share[node]
 }
 
@@ -202,13 +203,13 @@ func (p *placement) fixed(node int) bool { return p.nodes[node].State == NodeSus
 // trim removes replicas from a group that has too many. It picks the zone with the most replicas, and there the most loaded node.
 // During a move, this drops the old replica rather than the new one; see DESIGN.md. If the group has too many voters, those on
 // suspect nodes go first, because the smaller group cannot afford an unresponsive voter.
-func (p *placement) trim(s *shardPlacement) {
+func (p *placement) trim(s *groupTarget) {
 	for _, node := range s.silent[:min(len(s.silent), max(s.voters-s.size, 0))] {
 		p.take(s, node)
 	}
 	for s.count > s.size {
 		worst := -1
-		for i, in := range s.in {
+		for i, in := range s.placed {
 			if in && (worst < 0 || p.worse(s, i, worst)) {
 				worst = i
 			}
@@ -219,11 +220,11 @@ func (p *placement) trim(s *shardPlacement) {
 
 // shrinks reports whether a group has more voters than a move would explain. With a single replica, a move cannot be distinguished
 // from a shrink, and counts as one.
-func (s *shardPlacement) shrinks() bool { return s.voters > s.size+1 || s.size == 1 && s.voters == 2 }
+func (s *groupTarget) shrinks() bool { return s.voters > s.size+1 || s.size == 1 && s.voters == 2 }
 
 // worse reports whether the replica on node a should be removed before the one on node b. A shrinking group leaves full nodes
 // first. They could block its writes, and their data may be corrupt without other nodes being able to tell.
-func (p *placement) worse(s *shardPlacement, a, b int) bool {
+func (p *placement) worse(s *groupTarget, a, b int) bool {
 	if p.fixed(a) != p.fixed(b) {
 		return p.fixed(b)
 	}
@@ -233,7 +234,7 @@ func (p *placement) worse(s *shardPlacement, a, b int) bool {
 	if za, zb := p.addCost(s, p.zone[a]), p.addCost(s, p.zone[b]); za != zb {
 		return za > zb
 	}
-	if la, lb := p.less(a, s.load), p.less(b, s.load); la != lb {
+	if la, lb := p.marginalSaving(a, s.load), p.marginalSaving(b, s.load); la != lb {
 		return la > lb
 	}
 	return s.score[a] < s.score[b]
@@ -241,7 +242,7 @@ func (p *placement) worse(s *shardPlacement, a, b int) bool {
 
 // fill adds the replicas that a group lacks. It falls back to a stuck learner, on a suspect or full node, only if no other node
 // is available.
-func (p *placement) fill(s *shardPlacement) {
+func (p *placement) fill(s *groupTarget) {
 	for s.count < s.size {
 		node := p.best(s)
 		if node < 0 {
@@ -250,7 +251,7 @@ func (p *placement) fill(s *shardPlacement) {
 		p.put(s, node)
 	}
 	for _, node := range s.stuck {
-		if s.count < s.size && !s.in[node] {
+		if s.count < s.size && !s.placed[node] {
 			p.put(s, node)
 		}
 	}
@@ -259,8 +260,8 @@ func (p *placement) fill(s *shardPlacement) {
 // best returns the node that should get the group's next replica, or -1 if there is none. It considers only the zones with the
 // fewest replicas of the group. There it picks the highest score among the nodes below their share, or else among those below
 // their upper bound. If all are at their bound, it picks the least loaded node.
-func (p *placement) best(s *shardPlacement) int {
-	free := func(i int) bool { return !s.in[i] && p.nodes[i].State == NodeActive }
+func (p *placement) best(s *groupTarget) int {
+	free := func(i int) bool { return !s.placed[i] && p.nodes[i].State == NodeActive }
 	fewest := math.MaxInt
 	for i := range p.nodes {
 		if free(i) {
@@ -277,8 +278,8 @@ func (p *placement) best(s *shardPlacement) int {
 		case best < 0 || tier < bestTier:
 		case tier > bestTier:
 			continue
-		case tier == 2 && p.more(i, s.load) != p.more(best, s.load):
-			if p.more(i, s.load) > p.more(best, s.load) {
+		case tier == 2 && p.marginalCost(i, s.load) != p.marginalCost(best, s.load):
+			if p.marginalCost(i, s.load) > p.marginalCost(best, s.load) {
 				continue
 			}
 		case s.score[i] <= s.score[best]:
@@ -303,14 +304,14 @@ func (p *placement) tier(node int) int {
 
 // spread evens out a group's replicas over the zones. A replica moves to a zone with a free node if that zone has at least two
 // fewer replicas, or has one fewer and a lower rank.
-func (p *placement) spread(s *shardPlacement) {
+func (p *placement) spread(s *groupTarget) {
 	for range s.count {
 		to := p.best(s)
 		if to < 0 {
 			return
 		}
 		from := -1
-		for i, in := range s.in {
+		for i, in := range s.placed {
 			if in && p.spreadGain(s, p.zone[i], p.zone[to]) > 0 && (from < 0 || p.worse(s, i, from)) {
 				from = i
 			}

@@ -6,12 +6,12 @@ import (
 )
 
 // addCost orders the zones for a group's next replica, lowest first: by how many replicas of the group they have, and then by rank.
-func (p *placement) addCost(s *shardPlacement, zone int) int {
+func (p *placement) addCost(s *groupTarget, zone int) int {
 	return s.zones[zone]*p.ranks + p.rank[zone]
 }
 
 // spreadGain is positive if moving a replica between two zones improves the spread of its group, and negative if it worsens it.
-func (p *placement) spreadGain(s *shardPlacement, from, to int) int {
+func (p *placement) spreadGain(s *groupTarget, from, to int) int {
 	if from == to {
 		return 0
 	}

@@ -182,18 +182,18 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 	defer tick.Stop()
 	defer warn.Stop()
 	began, stuck := time.Now(), false
-	var patience <-chan time.Time // limits the wait for the other peers, once one peer is found in a cluster
-	for impatient := false; ; {
+	var otherAnswersTimer <-chan time.Time // limits the wait for the other peers, once one peer is found in a cluster
+	for timedOut := false; ; {
 		result, err := b.advance(ctx)
-		if err != nil || result.Founded != nil || result.Join != nil && (impatient || b.heardPeers()) {
+		if err != nil || result.Founded != nil || result.Join != nil && (timedOut || b.heardPeers()) {
 			return result, err
 		}
-		if result.Join != nil && patience == nil {
-			patience = time.After(otherAnswers)
+		if result.Join != nil && otherAnswersTimer == nil {
+			otherAnswersTimer = time.After(otherAnswersTimeout)
 		}
 		select {
-		case <-patience:
-			impatient = true
+		case <-otherAnswersTimer:
+			timedOut = true
 		case <-ctx.Done():
 			return Result{}, fmt.Errorf("%w: bootstrap: %s: %w", base.ErrUnavailable, b.waiting(), base.Ended(ctx))
 		case <-tick.C:
@@ -216,8 +216,8 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 	}
 }
 
-// otherAnswers is how long a node that has discovered a cluster waits for its other peers, which may be in a different cluster.
-const otherAnswers = time.Second
+// otherAnswersTimeout is how long a node that has discovered a cluster waits for its other peers, which may be in a different cluster.
+const otherAnswersTimeout = time.Second
 
 // heardPeers reports whether a call to each listed peer has succeeded or failed.
 func (b *Bootstrapper) heardPeers() bool {

@@ -133,14 +133,14 @@ func (c *core) message(to string) *message {
 // resolved returns the nodes that the peer list leads to, and its addresses that
 // have not led to any.
 func (c *core) resolved() (refs []nodeKey, unresolved []string) {
-	behind := c.nodesBehindNames()
+	nodesByName := c.nodesByPeerName()
 	for _, addr := range c.peers {
 		x := c.contacts[addr]
 		switch {
 		case c.ownAddrs[addr]:
 		case x != nil && x.last != nil && x.last.status == statusOutside:
 		case x == nil || x.last == nil || x.problem != "":
-			if name, _, several := strings.Cut(addr, pin); several && len(behind[name]) == 1 && (x == nil || x.failures > 0) {
+			if name, _, several := strings.Cut(addr, ipSeparator); several && len(nodesByName[name]) == 1 && (x == nil || x.failures > 0) {
 				continue // a secondary IP address of a known node, such as that of a management network
 			}
 			unresolved = append(unresolved, addr)
@@ -153,14 +153,14 @@ func (c *core) resolved() (refs []nodeKey, unresolved []string) {
 	return slices.Compact(refs), slices.Compact(unresolved)
 }
 
-// pin is the separator between a name and one of its IP addresses; see Config.Each.
-const pin = "@"
+// ipSeparator is the separator between a name and one of its IP addresses; see Config.Each.
+const ipSeparator = "@"
 
-// nodesBehindNames returns the nodes that have answered at the IP addresses of each name that has several.
-func (c *core) nodesBehindNames() map[string]map[nodeKey]bool {
+// nodesByPeerName returns the nodes that have answered at the IP addresses of each name that has several.
+func (c *core) nodesByPeerName() map[string]map[nodeKey]bool {
 	nodes := map[string]map[nodeKey]bool{}
 	for _, addr := range c.peers {
-		name, _, several := strings.Cut(addr, pin)
+		name, _, several := strings.Cut(addr, ipSeparator)
 		if !several {
 			continue
 		}
@@ -235,8 +235,8 @@ func (c *core) handleFailure(addr string, err error) {
 	}
 	x.ok, x.err = false, err
 	x.failures++
-	const most = 5 // a dropped address is added again if another node mentions it
-	if x.failures > most && !x.listed && !c.isAcceptorAt(addr) {
+	const maxFailures = 5 // a dropped address is added again if another node mentions it
+	if x.failures > maxFailures && !x.listed && !c.isAcceptorAt(addr) {
 		delete(c.contacts, addr)
 	}
 }
@@ -347,7 +347,7 @@ func (c *core) result() (Result, error) {
 	case accepted != nil:
 		return Result{}, nil
 	}
-	found, err := c.foundCluster()
+	found, err := c.existingCluster()
 	if err == nil && found == nil {
 		err = c.allContradict()
 	}
@@ -364,9 +364,9 @@ func (c *core) heardPeers() bool {
 	})
 }
 
-// foundCluster returns the existing cluster that the reachable nodes belong to, or nil if there is none.
+// existingCluster returns the existing cluster that the reachable nodes belong to, or nil if there is none.
 // The caller owns the result.
-func (c *core) foundCluster() (found *Membership, err error) {
+func (c *core) existingCluster() (found *Membership, err error) {
 	first := "" // the address of a member
 	for _, addr := range c.targets() {
 		x := c.contacts[addr]

@@ -22,7 +22,7 @@ func (c *core) step() (next durable, changed bool) {
 		return next, false
 	}
 	accept, minBallot := c.acceptable()
-	if cluster, err := c.foundCluster(); cluster != nil || err != nil || c.joining {
+	if cluster, err := c.existingCluster(); cluster != nil || err != nil || c.joining {
 		// A cluster already exists. Reject the proposal, so that no node waits for this one to bootstrap another.
 		if accept != nil {
 			minBallot = max(minBallot, accept.ballot+1)
@@ -75,17 +75,17 @@ func (c *core) rejected(p *proposal) bool {
 	})
 }
 
-// when says whether a node can accept a proposal.
-type when int
+// eligibility says whether a node can accept a proposal.
+type eligibility int
 
 const (
-	never when = iota
-	later      // once the whole peer list is resolved
+	never eligibility = iota
+	later             // once the whole peer list is resolved
 	now
 )
 
 // eligible reports when this node can accept a proposal that names it.
-func (c *core) eligible(p *proposal) when {
+func (c *core) eligible(p *proposal) eligibility {
 	founder := has(p.founders, c.self.key())
 	if c.settings.differs(&p.settings) != "" || (founder && c.settings.Expect == 0) {
 		return never

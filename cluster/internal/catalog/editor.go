@@ -19,10 +19,10 @@ type KV interface {
 	WriteCatalog(ctx context.Context, writes []base.Write) ([]base.Result, error)
 }
 
-// After a conflict with another editor, Edit backs off for a random fraction of a limit that doubles from firstPause to lastPause.
+// After a conflict with another editor, Edit backs off for a random fraction of a limit that doubles from firstPause to maxPause.
 const (
 	firstPause = 5 * time.Millisecond
-	lastPause  = 500 * time.Millisecond
+	maxPause   = 500 * time.Millisecond
 	// maxEdits bounds the attempts of one Edit. Each conflict means that another editor succeeded, so only a bug elsewhere
 	// can exhaust them.
 	maxEdits = 100
@@ -111,7 +111,7 @@ func (e *Editor) publish(s *State, err error) (*State, error) {
 
 // pause waits before the next try.
 func pause(ctx context.Context, try int) error {
-	if !backoff.Sleep(ctx, backoff.FullJitter(backoff.Delay(firstPause, lastPause, try-1))+time.Millisecond) {
+	if !backoff.Sleep(ctx, backoff.FullJitter(backoff.Delay(firstPause, maxPause, try-1))+time.Millisecond) {
 		return fmt.Errorf("%w: changing the catalog: %w", base.ErrUnavailable, base.Ended(ctx))
 	}
 	return nil

@@ -36,8 +36,8 @@ func (s *State) Found(settings Settings, nodes []NodeRecord, placement map[base.
 		return nil, invalid("%d founding nodes, with %d ids", len(nodes), len(byID))
 	}
 	groups := slices.Sorted(maps.Keys(placement))
-	several := slices.DeleteFunc(slices.Clone(groups), func(id base.GroupID) bool { return id < base.FirstGroup })
-	parts := partition(settings.allShards(), max(len(several), 1))
+	multiShard := slices.DeleteFunc(slices.Clone(groups), func(id base.GroupID) bool { return id < base.FirstGroup })
+	parts := partition(settings.allShards(), max(len(multiShard), 1))
 	for _, id := range groups {
 		var shards []base.ShardID
 		if id >= base.FirstGroup {
@@ -53,8 +53,8 @@ func (s *State) Found(settings Settings, nodes []NodeRecord, placement map[base.
 		}
 		b.group(newGroup(id, shards, on, 0))
 	}
-	if len(several) > 0 {
-		b.regrouping(Regrouping{Number: 1, Phase: RegroupingDecided, Targets: several, Next: several[len(several)-1] + 1})
+	if len(multiShard) > 0 {
+		b.regrouping(Regrouping{Number: 1, Phase: RegroupingDecided, Targets: multiShard, Next: multiShard[len(multiShard)-1] + 1})
 	}
 	for _, w := range policy {
 		b.add(w)

@@ -146,7 +146,7 @@ func (s *State) BeginRegrouping(groups int) ([]base.Write, error) {
 		return nil, invalid("the groups are on %d different sets of nodes, so at least that many groups are needed", len(sets))
 	}
 	parts := splits(sets, groups)
-	if node, has := most(sets, parts); has > maxGroupsPerNode {
+	if node, has := busiestNode(sets, parts); has > maxGroupsPerNode {
 		return nil, invalid("with %d groups, node %q would run %d, but the limit is %d; use fewer groups or add nodes", groups, node, has, maxGroupsPerNode)
 	}
 	m.next(groups)
@@ -193,8 +193,8 @@ func splits(sets []nodeSet, groups int) []int {
 	return parts
 }
 
-// most returns the node that would run the most groups if sets[i] were divided into parts[i] groups, and its group count.
-func most(sets []nodeSet, parts []int) (node string, groups int) {
+// busiestNode returns the node that would run the most groups if sets[i] were divided into parts[i] groups, and its group count.
+func busiestNode(sets []nodeSet, parts []int) (node string, groups int) {
 	has := map[string]int{}
 	for i := range sets {
 		for _, n := range sets[i].nodes {

@@ -49,7 +49,7 @@ func Build(items []base.Item) (*State, error) {
 		boots:    map[string]uint64{},
 	}
 	for i := range s.items {
-		if err := s.take(&s.items[i]); err != nil {
+		if err := s.decodeItem(&s.items[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -64,8 +64,8 @@ func Build(items []base.Item) (*State, error) {
 	return s, nil
 }
 
-// take decodes one item into s. Items arrive in key order, so nodes and groups end up ordered by ID.
-func (s *State) take(item *base.Item) (err error) {
+// decodeItem decodes one item into s. Items arrive in key order, so nodes and groups end up ordered by ID.
+func (s *State) decodeItem(item *base.Item) (err error) {
 	if item.Version == 0 || s.versions[item.Key] != 0 {
 		return corrupt("item %v has no version or is duplicated", item.Key)
 	}

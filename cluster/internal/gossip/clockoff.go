@@ -40,7 +40,7 @@ func ClockStep(passed, elapsed time.Duration) time.Duration { return (passed - e
 // majority is ahead of the local clock.
 func ClockOff(offsets map[string]Offset, now time.Time, limit time.Duration) (ahead time.Duration, off bool) {
 	known := 1 // counts the local clock
-	var before, behind []Offset
+	var faster, slower []Offset
 	for _, o := range offsets {
 		age := now.Sub(o.At).Abs() // o.At is in the future if the local clock has been set back
 		if age > clockAge {
@@ -50,12 +50,12 @@ func ClockOff(offsets map[string]Offset, now time.Time, limit time.Duration) (ah
 		o.Uncertainty += age/clockDrift + ClockStep(now.Round(0).Sub(o.At.Round(0)), now.Sub(o.At))
 		switch {
 		case o.Offset-o.Uncertainty > limit:
-			before = append(before, o)
+			faster = append(faster, o)
 		case o.Offset+o.Uncertainty < -limit:
-			behind = append(behind, o)
+			slower = append(slower, o)
 		}
 	}
-	for _, far := range [][]Offset{before, behind} {
+	for _, far := range [][]Offset{faster, slower} {
 		if 2*len(far) <= known {
 			continue
 		}

@@ -20,7 +20,7 @@ type clientChannel struct {
 	cfg      *Config
 	ctx      context.Context
 	end      context.CancelCauseFunc // closes all streams
-	born     time.Time
+	opened   time.Time
 
 	token                   uint64 // identifies the channel when further streams connect
 	maxMessage, maxInFlight int    // the lower of the client's and the server's limits
@@ -49,8 +49,8 @@ type call struct {
 
 // dial connects to the endpoint.
 func dial(ctx context.Context, e *endpoint) (*clientChannel, error) {
-	s := &clientChannel{endpoint: e, cfg: &e.pool.cfg, born: time.Now(), calls: map[uint64]*call{}}
-	s.out, s.lastUse, s.renewAt = newSendQueue(&s.mu), s.born, s.born.Add(maxConnAge)
+	s := &clientChannel{endpoint: e, cfg: &e.pool.cfg, opened: time.Now(), calls: map[uint64]*call{}}
+	s.out, s.lastUse, s.renewAt = newSendQueue(&s.mu), s.opened, s.opened.Add(maxConnAge)
 	s.ctx, s.end = context.WithCancelCause(e.pool.ctx)
 	stop := context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })
 	calls, err := s.connect(ctx)
@@ -171,7 +171,7 @@ func (s *clientChannel) tick(now time.Time) {
 	if busy {
 		s.lastUse = now
 	}
-	age := now.Sub(s.born)
+	age := now.Sub(s.opened)
 	s.retired = s.retired || age >= 2*maxConnAge || now.Sub(s.lastUse) >= s.cfg.IdleTimeout
 	if node, _ := mux.SplitTarget(s.endpoint.addr); node == "" && s.cfg.AnyNodeAge > 0 && age >= s.cfg.AnyNodeAge {
 		s.retired = true

@@ -246,7 +246,7 @@ func (e *endpoint) lost(s *clientChannel, err error) {
 	if !e.current.CompareAndSwap(s, nil) || errors.Is(err, errRetired) {
 		return
 	}
-	if errors.Is(err, errSilent) || time.Since(s.born) < shortLife {
+	if errors.Is(err, errSilent) || time.Since(s.opened) < shortLife {
 		e.failedLocked(err)
 	} else {
 		e.failures = 0

@@ -24,12 +24,12 @@ type serverChannel struct {
 	lastID   uint64        // the newest request ID; used only by the receiving goroutine
 
 	// mu protects what follows.
-	mu       sync.Mutex
-	out      sendQueue
-	long     sendQueue // for long responses, once there is a stream for them
-	hasLong  bool      // the stream for long responses has connected
-	requests map[uint64]*request
-	promised int // total announced size of the long requests in flight
+	mu               sync.Mutex
+	out              sendQueue
+	long             sendQueue // for long responses, once there is a stream for them
+	hasLong          bool      // the stream for long responses has connected
+	requests         map[uint64]*request
+	longRequestBytes int // total announced size of the long requests in flight
 }
 
 // request is one request, and the context of its handler. It is in
@@ -141,7 +141,7 @@ func (s *serverChannel) admitLocked(f frame) (err error) {
 	case len(s.requests) >= cfg.MaxInFlight:
 		s.refuseLocked(f.id, "too many requests in flight on this connection")
 		return nil
-	case s.promised > 0 && s.promised+r.parts.size > maxHeldMessages*cfg.MaxMessageBytes:
+	case s.longRequestBytes > 0 && s.longRequestBytes+r.parts.size > maxHeldMessages*cfg.MaxMessageBytes:
 		s.refuseLocked(f.id, "too many request bytes in flight on this connection")
 		return nil
 	case s.out.bytes+s.long.bytes > maxReplyMessages*cfg.MaxMessageBytes:
@@ -153,7 +153,7 @@ func (s *serverChannel) admitLocked(f frame) (err error) {
 	}
 	r.Context, r.cancel = context.WithCancel(s.ctx)
 	s.requests[f.id] = r
-	s.promised += r.parts.size
+	s.longRequestBytes += r.parts.size
 	if f.kind == frameRequest {
 		r.body = append([]byte(nil), f.body...)
 		s.startLocked(r)
@@ -217,7 +217,7 @@ func (s *serverChannel) failLocked(id uint64, err error) {
 
 func (s *serverChannel) removeLocked(r *request) {
 	delete(s.requests, r.id)
-	s.promised -= r.parts.size
+	s.longRequestBytes -= r.parts.size
 }
 
 // answer runs the handler of a request.

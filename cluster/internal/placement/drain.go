@@ -13,11 +13,11 @@ import (
 // is known.
 func DrainWaits(o *Observation, p *Plan, node string) string {
 	led, moves, tooFew := true, false, false
-	heirs := slices.Clone(p.Unfit) // nodes that block the drain if they refuse to lead; the loop adds possible successors of node
+	successors := slices.Clone(p.Unfit) // nodes that block the drain if they refuse to lead; the loop adds possible successors of node
 	behind := map[string]bool{}
 	for i, g := range p.Groups {
 		if g.Leader == node && (p.Leaders[i] == "" || p.Leaders[i] == node) {
-			heirs = append(heirs, p.Target[i]...)
+			successors = append(successors, p.Target[i]...)
 		}
 		holds := slices.ContainsFunc(g.Replicas, func(r shard.Replica) bool { return r.Node == node })
 		for _, r := range g.Replicas {
@@ -46,7 +46,7 @@ func DrainWaits(o *Observation, p *Plan, node string) string {
 			causes = append(causes, fmt.Sprintf("the disk of node %s is full, free up space", id))
 		case id != node && behind[id]:
 			causes = append(causes, fmt.Sprintf("node %s does not follow its leaders, see cachectl doctor", id))
-		case slices.Contains(heirs, id) && o.View.RefusesToLead[id]:
+		case slices.Contains(successors, id) && o.View.RefusesToLead[id]:
 			causes = append(causes, fmt.Sprintf("node %s refuses to lead, undrain it or check its alerts", id))
 		}
 	}

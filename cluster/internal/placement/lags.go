@@ -7,9 +7,9 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// firstCopyTime is how long a new replica may wait for its snapshot before it counts as lagging. A node that receives many groups
+// firstSnapshotGrace is how long a new replica may wait for its snapshot before it counts as lagging. A node that receives many groups
 // one after another always has such a replica, however fast it is.
-const firstCopyTime = 5 * time.Minute
+const firstSnapshotGrace = 5 * time.Minute
 
 // Lags measures how far replicas are behind. The zero value is ready for use.
 type Lags struct {
@@ -34,7 +34,7 @@ func (l *Lags) Observe(o *Observation, now time.Time) map[string]uint64 {
 		lags[node] = 0
 		for _, s := range answer {
 			if id := (replicaID{s.Group, s.Replica}); s.Applied == 0 {
-				if emptySince[id] = cmp.Or(l.emptySince[id], now); now.Sub(emptySince[id]) < firstCopyTime {
+				if emptySince[id] = cmp.Or(l.emptySince[id], now); now.Sub(emptySince[id]) < firstSnapshotGrace {
 					continue
 				}
 			}

@@ -18,7 +18,7 @@ func TestLagOfANewNode(t *testing.T) {
 		group         base.GroupID
 		applied, want uint64
 	}{{1, 0, 0}, {2, 0, 0}, {3, 0, 0}, {3, 0, 0}, {3, 0, newest}, {3, newest, 0}, {4, 1000, newest - 1000}} {
-		now = now.Add(firstCopyTime / 2)
+		now = now.Add(firstSnapshotGrace / 2)
 		got := lags.Observe(&Observation{Answers: map[string][]replication.ReplicaStatus{
 			"old": {{Group: step.group, Replica: 1, Applied: newest}},
 			"new": {{Group: step.group, Replica: 2, Applied: step.applied}},

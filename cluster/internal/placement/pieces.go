@@ -27,11 +27,11 @@ func (o *Observation) pieceBytes() int64 {
 	return min(max((all+fewPieces-1)/fewPieces, minPieceBytes), maxPieceBytes)
 }
 
-// MergeRest is the minimum time after a regrouping before groups are merged. The shorter mergeRestOfPieces applies to groups that
+// MergeRest is the minimum time after a regrouping before groups are merged. The shorter pieceMergeDelay applies to groups that
 // were split only for snapshot transfers, once those are complete.
 const (
-	MergeRest         = time.Hour
-	mergeRestOfPieces = time.Minute
+	MergeRest       = time.Hour
+	pieceMergeDelay = time.Minute
 )
 
 // CopiesInPieces reports whether there is so much data that groups may be split for snapshot transfers. Every node can compute
@@ -49,7 +49,7 @@ func (p *Plan) MayMerge(after time.Duration, soon bool) bool {
 	if after >= MergeRest {
 		return true
 	}
-	return soon && after >= mergeRestOfPieces && !p.Short && len(p.Steps) == 0 && KeepUp(p.Groups)
+	return soon && after >= pieceMergeDelay && !p.Short && len(p.Steps) == 0 && KeepUp(p.Groups)
 }
 
 // maxPieces bounds the number of pieces. It is far below the number of groups that a node can run.

@@ -63,7 +63,7 @@ func TestMergeAfterCopies(t *testing.T) {
 		want      bool
 	}{
 		{MergeRest, false, false, true}, {MergeRest - 1, false, false, false},
-		{mergeRestOfPieces, true, false, true}, {mergeRestOfPieces - 1, true, false, false}, {mergeRestOfPieces, true, true, false},
+		{pieceMergeDelay, true, false, true}, {pieceMergeDelay - 1, true, false, false}, {pieceMergeDelay, true, true, false},
 	} {
 		if got := (&Plan{Short: test.short}).MayMerge(test.after, test.forCopies); got != test.want {
 			t.Errorf("%+v: %v", test, got)

@@ -23,7 +23,7 @@ type Plan struct {
 	Short   bool // some group lacks a voter, or has a dead one
 	// Pieces is the number of groups that the shards must be split into before they are transferred, or 0 if no split is needed.
 	Pieces int
-	// Unfit lists the nodes whose refusal to lead keeps a group from shrinking; see keepSoundCopies.
+	// Unfit lists the nodes whose refusal to lead keeps a group from shrinking; see keepIntactReplicas.
 	Unfit []string
 }
 
@@ -41,7 +41,7 @@ func Next(o *Observation, failures *FailureDetector, grace time.Duration) Plan {
 	p.Steps, p.Short = shard.Plan(p.Nodes, p.Groups, p.Target, p.Leaders)
 	p.Steps = slices.DeleteFunc(p.Steps, func(s shard.Step) bool { return o.dropsIrreplaceable(&p, s) })
 	p.Steps = slices.DeleteFunc(p.Steps, func(s shard.Step) bool { return o.balancesToSlow(&p, s) })
-	o.keepSoundCopies(&p)
+	o.keepIntactReplicas(&p)
 	o.divideFirst(&p)
 	p.transferCatalogLast()
 	return p

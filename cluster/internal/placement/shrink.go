@@ -6,10 +6,10 @@ import (
 	"github.com/distributedcache/cache/shard"
 )
 
-// keepSoundCopies adjusts the steps that shrink a group, so that they cannot delete its last intact replica. A node that refuses
+// keepIntactReplicas adjusts the steps that shrink a group, so that they cannot delete its last intact replica. A node that refuses
 // to lead may have corrupt or diverged data, so its replica is removed first. A step is postponed if at least half of the
 // remaining replicas would be on such nodes.
-func (o *Observation) keepSoundCopies(p *Plan) {
+func (o *Observation) keepIntactReplicas(p *Plan) {
 	steps := p.Steps[:0]
 	for _, s := range p.Steps {
 		s, unfit := o.shrink(p, s)
