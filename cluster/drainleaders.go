@@ -60,7 +60,7 @@ func (c *Cluster) checkMayLead(ctx context.Context, node string) error {
 func (c *Cluster) handleLead(request []byte) ([]byte, error) {
 	switch {
 	case len(request) > 1 || len(request) == 1 && request[0] > 1:
-		return nil, fmt.Errorf("%w: a request of %d bytes", base.ErrInvalid, len(request))
+		return nil, fmt.Errorf("%w: invalid leadership request of %d bytes", base.ErrInvalid, len(request))
 	case len(request) == 1:
 		return nil, c.mayLead(request[0] == 1)
 	case c.refusesToLead():

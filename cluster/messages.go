@@ -66,7 +66,7 @@ func encodeIdentity(directory string, boot uint64) []byte {
 // decodeIdentity is the inverse of encodeIdentity.
 func decodeIdentity(answer []byte) (directory string, boot uint64, err error) {
 	if len(answer) < directoryBytes+8 {
-		return "", 0, fmt.Errorf("%w: a node does not identify itself", base.ErrUnavailable)
+		return "", 0, fmt.Errorf("%w: the identity response of a node is too short", base.ErrUnavailable)
 	}
 	return string(answer[:directoryBytes]), binary.BigEndian.Uint64(answer[directoryBytes:]), nil
 }

@@ -33,7 +33,7 @@ func (s *State) Found(settings Settings, nodes []NodeRecord, placement map[base.
 		b.node(n)
 	}
 	if len(byID) != len(nodes) {
-		return nil, invalid("%d founding nodes, with %d ids", len(nodes), len(byID))
+		return nil, invalid("the %d founding nodes have only %d distinct IDs", len(nodes), len(byID))
 	}
 	groups := slices.Sorted(maps.Keys(placement))
 	multiShard := slices.DeleteFunc(slices.Clone(groups), func(id base.GroupID) bool { return id < base.FirstGroup })

@@ -86,7 +86,7 @@ func (m *Regrouping) fault() string {
 	case m.Phase > lastRegroupingPhase:
 		return "a regrouping has an unknown phase"
 	case m.Next < base.FirstGroup:
-		return "the next group is one of a single shard"
+		return "the next group ID is in the range of single-shard groups"
 	}
 	return ""
 }

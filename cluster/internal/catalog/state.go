@@ -138,7 +138,7 @@ func (s *State) fault() string {
 		return "too many nodes"
 	}
 	if _, ok := s.Group(CatalogGroup); !ok {
-		return "the catalog has no record"
+		return "the record of the catalog group is missing"
 	}
 	if fault := s.assign(); fault != "" {
 		return fault
