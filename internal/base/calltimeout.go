@@ -48,11 +48,14 @@ func (t CallTimeout) Ended(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return Ended(ctx)
 	}
-	return fmt.Errorf("%w: %w", context.DeadlineExceeded, t.reason())
+	return fmt.Errorf("%w: %w", context.DeadlineExceeded, callTimeoutError(t))
 }
 
-func (t CallTimeout) reason() error {
-	return fmt.Errorf("the context has no deadline, so Limits.CallTimeout (%v) applied", time.Duration(t))
+// callTimeoutError explains a deadline that the caller did not set. Most deadlines are never reached, so its text is built on demand.
+type callTimeoutError CallTimeout
+
+func (e callTimeoutError) Error() string {
+	return fmt.Sprintf("the context has no deadline, so Limits.CallTimeout (%v) applied", time.Duration(e))
 }
 
 // Over reports whether a wait that began at since has exceeded the timeout. It is false if ctx has its own deadline.
@@ -66,5 +69,5 @@ func (t CallTimeout) Bound(ctx context.Context) (context.Context, context.Cancel
 	if _, bounded := ctx.Deadline(); bounded || t == 0 {
 		return ctx, func() {}
 	}
-	return context.WithTimeoutCause(ctx, time.Duration(t), t.reason())
+	return context.WithTimeoutCause(ctx, time.Duration(t), callTimeoutError(t))
 }
