@@ -154,7 +154,7 @@ func (l *Loader) Get(ctx context.Context, key Key) ([]byte, error) {
 		case <-f.done:
 		case <-ctx.Done():
 			l.leave(f)
-			return nil, refused("load", key, base.GivenUp(ctx))
+			return nil, refused("load", key, base.ContextEndedError(ctx))
 		}
 		switch {
 		case f.err == errAbandoned: // earlier callers abandoned the flight just as this caller joined, so try again

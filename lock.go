@@ -98,7 +98,7 @@ func AcquireLock(ctx context.Context, s WatchStore, name string, o LockOptions) 
 		case isClosing(ctx):
 			err = refused("lock", w.key(""), ErrClosed)
 		case ctx.Err() != nil:
-			err = refused("lock", w.key(""), base.GivenUp(ctx))
+			err = refused("lock", w.key(""), base.ContextEndedError(ctx))
 		case err == nil:
 			failures = 0
 			continue

@@ -378,8 +378,8 @@ func TestResolveDoesNotAllocate(t *testing.T) {
 // An id that a node has made is to be asked about. No shard remembers it, so a write with it could be
 // applied twice.
 func TestIDsOfErrorsAreNotWrittenWith(t *testing.T) {
-	id := base.MakeRequestID("node-1")
-	if !base.IsMade(id) || !base.MadeBy(id, "node-1") || base.MadeBy(id, "node-2") || base.IsMade(NewRequestID()) {
+	id := base.NewNodeRequestID("node-1")
+	if !base.IsNodeRequestID(id) || !base.AssignedBy(id, "node-1") || base.AssignedBy(id, "node-2") || base.IsNodeRequestID(NewRequestID()) {
 		t.Errorf("%v is not known for what it is", id)
 	}
 	var w base.Write

@@ -365,7 +365,7 @@ func scanWithout(ctx context.Context, s Store, r Range, skipped func(Key) bool, 
 		if ctx == nil || ctx.Err() == nil { // a transaction ignores ctx
 			return nil
 		}
-		return refused("rangescan", Key{}, base.GivenUp(ctx))
+		return refused("rangescan", Key{}, base.ContextEndedError(ctx))
 	}
 	return base.SkipItems(ro.Limit, skipped, ended, func(limit int) iter.Seq2[Item, error] {
 		return s.RangeScan(ctx, r, append(slices.Clip(opts), Limit(limit))...)

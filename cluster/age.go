@@ -26,7 +26,7 @@ func (c *Cluster) markLog(ctx context.Context, host *replication.Host) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	// The mark follows the clock, so that a stale copy of the directory cannot catch up by being restarted often.
-	mark := max(c.membership.LogMark+1, uint64(max(c.cfg.Clock().UnixMicro(), 0)), host.FoundLogMark()+1)
+	mark := max(c.membership.LogMark+1, uint64(max(c.cfg.Clock().UnixMicro(), 0)), host.LogMarkAtOpen()+1)
 	err := host.MarkLog(ctx, mark)
 	if err == nil {
 		c.membershipMu.Lock()
@@ -55,7 +55,7 @@ func CheckAge[F Files](dir F, mark uint64, witnesses []F) error {
 		if unlessDamaged(err) != nil {
 			return err
 		}
-		if err == nil && s != nil && s.Behind(m.Directory, m.KnownBoots()) {
+		if err == nil && s != nil && s.IsOutdatedDirectory(m.Directory, m.KnownBoots()) {
 			return errOutdated(m.Node, olderCopy)
 		}
 	}

@@ -59,8 +59,8 @@ func (c *Cluster) PlanDrain(ctx context.Context, node string) (base.DrainPlan, e
 		return plan, err
 	}
 	nodes, groups := o.Nodes(&c.reconciler.failures, c.deadNodeGrace()), o.Groups()
-	plan.Wanted = placement.WantedCopies(o.State.Settings())
-	plan.Copies = shard.CopiesWithout(nodes, groups, node)
+	plan.Wanted = placement.RequiredReplicas(o.State.Settings())
+	plan.Copies = shard.ReplicasWithout(nodes, groups, node)
 	for i := range nodes {
 		if nodes[i].ID == node && nodes[i].State != shard.NodeGone {
 			nodes[i].State = shard.NodeDraining

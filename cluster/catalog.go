@@ -104,7 +104,7 @@ func (c *Cluster) refreshFromShard(ctx context.Context) error {
 	}
 	if state, err := catalog.Build(items); err != nil {
 		c.cfg.Logger.Error("the catalog cannot be read", "error", err)
-	} else if state.Founded() && c.isOurs(state) && !c.catalog.Forgets(state) {
+	} else if state.Founded() && c.isOurs(state) && !c.catalog.WronglyOmitsSelf(state) {
 		if err := c.invalidateWrongCaches(ctx, state); err != nil {
 			return err
 		}

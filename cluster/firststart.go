@@ -36,7 +36,7 @@ func (c *Cluster) awaitListing(ctx context.Context) error {
 	case <-time.After(stableTime):
 		return nil
 	case <-ctx.Done():
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	case listing := <-c.firstStart.listings:
 		return fmt.Errorf("%w: cluster %s has the member %q at %s, so this node must not start a second cluster on its empty data directory. "+
 			"If its volume is not mounted, mount it. Otherwise start the node with the other members as Peers (--seeds). "+

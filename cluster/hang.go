@@ -16,7 +16,7 @@ func (c *Cluster) hangLoop(ctx context.Context) {
 	host := c.host.Load()
 	var hung, othersLed time.Time // when the disk last hung, and when others last led all groups
 	for c.poll(ctx) == nil {
-		if _, hangs := host.Store.Watchdog().Look(); hangs {
+		if _, hangs := host.Store.Watchdog().Check(); hangs {
 			hung = time.Now()
 		}
 		c.diskHangs.Store(time.Since(hung) < stableTime) // a failing disk tends to hang repeatedly

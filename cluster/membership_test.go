@@ -171,11 +171,11 @@ func TestBootNumbers(t *testing.T) {
 	}
 	state := func(boot uint64) *catalog.State { return stateWith(t, boot) }
 	for _, boot := range []uint64{1, m.Boots[0], lost, m.Boot} {
-		if state(boot).Behind(strings.Repeat("0a", 16), m.Boots) {
+		if state(boot).IsOutdatedDirectory(strings.Repeat("0a", 16), m.Boots) {
 			t.Errorf("boot %d is taken for another's", boot)
 		}
 	}
-	if !state(m.Boot).Behind(strings.Repeat("0a", 16), older.Boots) {
+	if !state(m.Boot).IsOutdatedDirectory(strings.Repeat("0a", 16), older.Boots) {
 		t.Error("a copy takes the number for its own")
 	}
 	if len(m.Boots) > maxBoots {

@@ -15,7 +15,7 @@ import (
 // observe collects the gossip view, the status of all replicas and the catalog. It reads the catalog last. A replica that is in
 // a Raft group but not in the catalog must therefore have been removed from the catalog, and cannot be a new one.
 func (c *Cluster) observe(ctx context.Context) (*placement.Observation, error) {
-	o, asked := &placement.Observation{View: *c.gossipView(), SlowDisk: c.host.Load().SavesSlowly()}, c.Members()
+	o, asked := &placement.Observation{View: *c.gossipView(), SlowDisk: c.host.Load().HasSlowDisk()}, c.Members()
 	o.Answers = peer.AskEach(ctx, rpcTimeout, asked, func(ctx context.Context, node string) ([]replication.ReplicaStatus, error) {
 		mayLive := o.View.Alive[node] || !c.isDown(node) // gossip may not know a node yet that has just started
 		return peer.AskTwice(ctx, mayLive, func() ([]replication.ReplicaStatus, error) { return c.host.Load().StatusOf(ctx, node) })

@@ -33,7 +33,7 @@ func TestAnotherClusterAtTheSameAddress(t *testing.T) {
 		t.Errorf("the node that was left is in cluster %s, and was in %s", id, old)
 	}
 	_, err := h.nodes[1].get().call(h.ctx, h.nodes[0].cfg.NodeID, methodCatalog, wire.AppendUint64(nil, 0))
-	if err == nil || !strings.Contains(err.Error(), base.OfAnotherCluster) {
+	if err == nil || !strings.Contains(err.Error(), base.WrongClusterMessage) {
 		t.Errorf("the node that refuses does not say why: %v", err)
 	}
 	if members := h.nodes[0].get().catalog.State().Members(); len(members) != 1 {

@@ -44,7 +44,7 @@ func (g *rolloutGate) check(ctx context.Context, c *Cluster) error {
 	if !c.isListed(state) || !o.Answered(c.cfg.NodeID) || c.leaveInterrupted.Load() {
 		return fmt.Errorf("%w: this node has not joined yet", base.ErrUnavailable)
 	}
-	if groups := o.ShortOfSupply(); groups > 0 {
+	if groups := o.GroupsLackingVoters(); groups > 0 {
 		return fmt.Errorf("%w: %d Raft groups are still being copied from nodes that are leaving or down", base.ErrUnavailable, groups)
 	}
 	g.open.Store(true)

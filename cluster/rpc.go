@@ -252,7 +252,7 @@ func (c *Cluster) checkMayRegister(s *catalog.State) error {
 	_, stillCached := cached.Node(c.cfg.NodeID)
 	refusedByCache := stillCached || !cached.Founded()
 	switch {
-	case !found && refusedByCache: // a wrongly missing record; see catalog.Cache.Forgets
+	case !found && refusedByCache: // a wrongly missing record; see catalog.Cache.WronglyOmitsSelf
 		return fmt.Errorf("%w: the responding node's catalog does not list this member; that node is running on an outdated copy of its directory", base.ErrUnavailable)
 	case c.removingSelf.Load() > 0 && !c.isListed(s):
 		return fmt.Errorf("%w: this node is leaving", base.ErrUnavailable)

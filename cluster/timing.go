@@ -43,7 +43,7 @@ func (c *Cluster) wait(ctx context.Context, d time.Duration, changed, wake <-cha
 	case <-c.stopped:
 		return base.ErrClosed
 	case <-ctx.Done():
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	return nil
 }

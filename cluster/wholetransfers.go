@@ -62,7 +62,7 @@ func (c *Cluster) handleTransfers(host *replication.Host) []byte {
 func (c *Cluster) plan(ctx context.Context, o *placement.Observation) placement.Plan {
 	r := c.reconciler
 	p := placement.Next(o, &r.failures, c.deadNodeGrace())
-	if !o.CopiesInPieces() || !p.MovesReplicas() {
+	if !o.MaySplitForTransfers() || !p.MovesReplicas() {
 		return p
 	}
 	reports := peer.AskEach(ctx, rpcTimeout, c.Members(), func(ctx context.Context, node string) (transferReport, error) {

@@ -38,11 +38,11 @@ type Parts struct {
 	DiskWaits          time.Duration // how long the disk has had pending work without completing an fsync; not exported
 	Work               Work
 
-	Peers   []PeerPart
-	Nodes   map[string]int   // the number of nodes by state; every state has an entry
-	Thin    int              // the number of under-replicated shards
-	Repairs map[string]int64 // the number of repair and rebalancing steps, by result
-	CertEnd time.Time        // when the node's certificate expires; zero if it has none
+	Peers           []PeerPart
+	Nodes           map[string]int   // the number of nodes by state; every state has an entry
+	UnderReplicated int              // the number of under-replicated shards
+	Repairs         map[string]int64 // the number of repair and rebalancing steps, by result
+	CertExpiry      time.Time        // when the node's certificate expires; zero if it has none
 
 	Transient       bool // the cluster may forget this node
 	NoReplicas      bool // this node stores nothing
@@ -195,7 +195,7 @@ func partList() []part {
 		{name: "nodes", help: "Nodes that hold data, by state, as seen by this node.", kind: gauge, labels: []string{"state"},
 			value: func(p *Parts, emit value) { each(p.Nodes, number[int](emit)) }},
 		{name: "under_replicated_shards", help: "Shards with fewer healthy replicas than the replication factor.", kind: gauge,
-			value: one(func(p *Parts) float64 { return float64(p.Thin) })},
+			value: one(func(p *Parts) float64 { return float64(p.UnderReplicated) })},
 		{name: "zone_dependent_shards", help: "Shards that would lose quorum with one of several zones. Absent if there are none.", kind: gauge,
 			value: unlessZero(func(p *Parts) float64 { return float64(p.ZoneDependent) })},
 		{name: "regroup_waiting_seconds", help: "Time for which regrouping has been blocked. Absent if it is not.", kind: gauge,
@@ -204,8 +204,8 @@ func partList() []part {
 			value: func(p *Parts, emit value) { each(p.Repairs, number[int64](emit)) }},
 		{name: "certificate_expiry_timestamp_seconds", help: "Unix time at which this node's certificate expires. Absent without a certificate.", kind: gauge,
 			value: func(p *Parts, emit value) {
-				if !p.CertEnd.IsZero() {
-					emit(float64(p.CertEnd.Unix()))
+				if !p.CertExpiry.IsZero() {
+					emit(float64(p.CertExpiry.Unix()))
 				}
 			}},
 	}

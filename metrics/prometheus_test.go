@@ -120,11 +120,11 @@ func someParts() metrics.Parts {
 	p := metrics.Parts{
 		Build: base.BuildInfo{Version: "v1.2.3", Revision: "abc", DataFormat: 4}, Reads: true, LeaderChanges: 3,
 		Stages: map[string]base.Timings{"queue": t, "forward": t, "quorum": t, "apply": t}, Barrier: t,
-		Syncs:   map[string]base.Timings{"wal": t, "data": t, "raftlog": t},
-		Peers:   []metrics.PeerPart{{Node: "node2", RoundTrip: 250 * time.Millisecond, Ahead: -500 * time.Millisecond}, {Node: "node3"}},
-		Nodes:   map[string]int{"active": 2, "joining": 0, "draining": 0, "failed": 1},
-		Repairs: map[string]int64{"made": 8, "refused": 0, "failed": 0},
-		CertEnd: time.Unix(1700000000, 0),
+		Syncs:      map[string]base.Timings{"wal": t, "data": t, "raftlog": t},
+		Peers:      []metrics.PeerPart{{Node: "node2", RoundTrip: 250 * time.Millisecond, Ahead: -500 * time.Millisecond}, {Node: "node3"}},
+		Nodes:      map[string]int{"active": 2, "joining": 0, "draining": 0, "failed": 1},
+		Repairs:    map[string]int64{"made": 8, "refused": 0, "failed": 0},
+		CertExpiry: time.Unix(1700000000, 0),
 	}
 	for i := range 30 {
 		p.Shards = append(p.Shards, metrics.ShardPart{Shard: i, HasLeader: true, Applied: uint64(1000 + i)})

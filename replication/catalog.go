@@ -9,7 +9,7 @@ import (
 // WriteCatalog applies writes to the catalog atomically, as MultiWrite does for other shards.
 func (h *Host) WriteCatalog(ctx context.Context, writes []base.Write) ([]base.Result, error) {
 	d := h.newDraft(base.RequestID{})
-	d.Together(writes, base.CatalogShard)
+	d.OnOneShard(writes, base.CatalogShard)
 	return h.proposeDraft(ctx, d, writes)
 }
 

@@ -42,7 +42,7 @@ func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string, checkMar
 		next := r.First
 		err := log.Entries(r.NodeInfo, r.First, func(raftpb.Entry) error {
 			if next++; ctx.Err() != nil {
-				return base.GivenUp(ctx)
+				return base.ContextEndedError(ctx)
 			}
 			return nil
 		})

@@ -36,7 +36,7 @@ func TestEndedLeaderIsReplacedAtOnce(t *testing.T) {
 		return
 	}
 	c := newCluster(t, 3)
-	noticed := counter{slog.DiscardHandler, raftnode.LeadersEnded, new(atomic.Int64)}
+	noticed := counter{slog.DiscardHandler, raftnode.LeaderExitedMessage, new(atomic.Int64)}
 	c.tune = func(cfg *Config) { cfg.Logger = slog.New(noticed) }
 	c.foundOnThree()
 	ctx := short(t)

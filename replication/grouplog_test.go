@@ -110,7 +110,7 @@ func TestEntriesHaveFewTouches(t *testing.T) {
 		"a commit": {Parts: make([]logentry.Part, 1), Prepared: base.MaxTouches + 1},
 	} {
 		begun := proposalBatch{writes: make([]*inflight.Pending, 1)}
-		if used, _ := begun.take([]*inflight.Pending{inflight.NewSmallAdmission(1, 1, 0).Force(txn)}, nil, 0); used != 0 {
+		if used, _ := begun.take([]*inflight.Pending{inflight.NewAdmissionWithBudget(1, 1, 0).Force(txn)}, nil, 0); used != 0 {
 			t.Errorf("%s beyond the limit: added to an entry", name)
 		}
 	}

@@ -169,7 +169,7 @@ func (l *raftLog) awaitRegrouping(ctx context.Context, changed <-chan struct{}) 
 	case <-time.After(maxRegroupingPause):
 	case <-l.fence.Tripped():
 	case <-ctx.Done():
-		return inflight.NotApplied(base.GivenUp(ctx))
+		return inflight.NotApplied(base.ContextEndedError(ctx))
 	}
 	return nil
 }

@@ -115,7 +115,7 @@ const standaloneMinRequestAge = time.Minute
 // newHost returns a Host without replicas.
 func newHost(cfg Config, clock *base.SteadyClock) *Host {
 	h := &Host{cfg: cfg, clock: clock, updateQueue: inflight.NewQueue(cfg.MaxInFlight, queueStall)}
-	h.admission = inflight.NewSmallAdmission(cfg.MaxInFlight, cmp.Or(cfg.MemoryBytes, math.MaxInt64), cfg.CallTimeout)
+	h.admission = inflight.NewAdmissionWithBudget(cfg.MaxInFlight, cmp.Or(cfg.MemoryBytes, math.MaxInt64), cfg.CallTimeout)
 	h.pipeline = inflight.NewPipeline(h.parallel(maxPipelineDepth), queueStall)
 	h.Store, h.Now = cfg.Store, clock.Now
 	h.drafts.New = func() any { return new(inflight.Draft) }
@@ -184,16 +184,16 @@ func (h *Host) UnavailableShards(ctx context.Context) int {
 	return h.raft.reads.Unavailable(ctx)
 }
 
-// ProbeShards keeps CutOffFor up to date on a node that has no readers. It must be called about once a second, and does not wait.
+// ProbeShards keeps PartitionedFor up to date on a node that has no readers. It must be called about once a second, and does not wait.
 func (h *Host) ProbeShards() {
 	if h.raft != nil {
 		h.raft.reads.Probe()
 	}
 }
 
-// CutOffFor returns how long this node has been partitioned: the time for which no shard has confirmed one of its probes. It
+// PartitionedFor returns how long this node has been partitioned: the time for which no shard has confirmed one of its probes. It
 // returns 0 if that is less than ten seconds.
-func (h *Host) CutOffFor() time.Duration {
+func (h *Host) PartitionedFor() time.Duration {
 	if h.raft == nil {
 		return 0
 	}

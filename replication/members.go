@@ -72,8 +72,8 @@ func (h *Host) change(ctx context.Context, kind transport.RequestKind, c Change)
 // withCatalog returns all shards, the catalog last.
 func (h *Host) withCatalog() []*reads.Shard { return append(slices.Clone(h.Shards), h.Catalog) }
 
-// SavesSlowly reports whether this node's disk has recently been so slow that the node has extended its election timeouts.
-func (h *Host) SavesSlowly() bool { return h.raft != nil && h.raft.engine.SlowSave() > 0 }
+// HasSlowDisk reports whether this node's disk has recently been so slow that the node has extended its election timeouts.
+func (h *Host) HasSlowDisk() bool { return h.raft != nil && h.raft.engine.SlowSave() > 0 }
 
 // NodeStatus returns what this node knows of each of its running replicas.
 func (h *Host) NodeStatus(ctx context.Context) []ReplicaStatus {
@@ -103,7 +103,7 @@ func (h *Host) NodeStatus(ctx context.Context) []ReplicaStatus {
 // may still receive the leader's heartbeats, but no quorum can rely on them.
 func (h *Host) reportedStatus(ctx context.Context) []ReplicaStatus {
 	all := h.NodeStatus(ctx)
-	if h.CutOffFor() == 0 {
+	if h.PartitionedFor() == 0 {
 		return all
 	}
 	for i := range all {

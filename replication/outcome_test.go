@@ -28,7 +28,7 @@ func upTo(rng *rand.Rand, d time.Duration) time.Duration { return time.Duration(
 func unsureOf(t *testing.T, err error) base.RequestID {
 	t.Helper()
 	var e *base.Error
-	if !errors.Is(err, base.ErrIndeterminate) || !errors.As(err, &e) || !base.IsMade(e.RequestID) {
+	if !errors.Is(err, base.ErrIndeterminate) || !errors.As(err, &e) || !base.IsNodeRequestID(e.RequestID) {
 		t.Fatalf("a write whose caller has gone ended with %+v", err)
 	}
 	return e.RequestID
@@ -220,7 +220,7 @@ func (b *unsureBench) write(ctx context.Context, rng *rand.Rand, worker, n int) 
 	if !errors.As(err, &e) || e.Outcome != base.OutcomeUnknown {
 		return
 	}
-	if g.id = e.RequestID; !base.IsMade(g.id) {
+	if g.id = e.RequestID; !base.IsNodeRequestID(g.id) {
 		b.Errorf("an unknown outcome without an id: %+v", e)
 	}
 	soon, done := context.WithTimeout(ctx, 20*time.Millisecond)

@@ -128,9 +128,9 @@ func (h replicas) Leader(group base.GroupID) (node string, term uint64) {
 }
 
 // Passed implements recovery.Replicas.
-func (h replicas) Passed(group base.GroupID) uint64 { return h.raft.engine.Passed(group) }
+func (h replicas) Passed(group base.GroupID) uint64 { return h.raft.engine.LastApplied(group) }
 
 // ToldBeyond implements recovery.Replicas.
 func (h replicas) ToldBeyond(group base.GroupID, index uint64) []string {
-	return h.raft.engine.ToldBeyond(group, index)
+	return h.raft.engine.NodesSentCommitAbove(group, index)
 }

@@ -97,8 +97,8 @@ func (h *Host) MarkLog(ctx context.Context, mark uint64) error {
 	return h.raft.engine.MarkLog(ctx, mark)
 }
 
-// FoundLogMark returns the mark that the raft log had when it was opened; 0 if it had none.
-func (h *Host) FoundLogMark() uint64 { return h.raft.engine.FoundLogMark() }
+// LogMarkAtOpen returns the mark that the raft log had when it was opened; 0 if it had none.
+func (h *Host) LogMarkAtOpen() uint64 { return h.raft.engine.FoundLogMark() }
 
 // SetAddress records the address to which Raft messages for a node are sent.
 func (h *Host) SetAddress(node, address string) { h.raft.engine.SetAddress(node, address) }
@@ -137,7 +137,7 @@ func (h *Host) FailingTransfers() []LocalReplica { return h.raft.engine.FailingT
 // DiskBytes returns the disk usage of this node's data, including the Raft log and the snapshots being sent or received.
 func (h *Host) DiskBytes() int64 {
 	bytes := h.Store.Stats().DiskBytes
-	if _, hangs := h.Store.Watchdog().Look(); h.raft != nil && !hangs { // never block on a hung disk: metrics must be able to report the hang
+	if _, hangs := h.Store.Watchdog().Check(); h.raft != nil && !hangs { // never block on a hung disk: metrics must be able to report the hang
 		h.raftBytes.Store(h.raft.engine.DiskBytes())
 	}
 	return bytes + h.raftBytes.Load()
@@ -148,7 +148,7 @@ func (h *Host) Writable() error {
 	if err := h.Store.Writable(); err != nil || h.raft == nil {
 		return err
 	}
-	return h.raft.engine.LogWaits()
+	return h.raft.engine.LogWriteBlocker()
 }
 
 // Err returns why the node has failed, nil if it has not.

@@ -32,7 +32,7 @@ func (h *Host) RestorePoint(ctx context.Context) (base.Version, error) {
 			backoff.Sleep(ctx, backoff.Delay(10*time.Millisecond, time.Second, round))
 		}
 		if ctx.Err() != nil {
-			return 0, base.GivenUp(ctx)
+			return 0, base.ContextEndedError(ctx)
 		}
 	}
 }

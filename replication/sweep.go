@@ -115,7 +115,7 @@ func (h *Host) retention() kvfsm.Retention {
 		shares = storage.DefaultShards
 	}
 	requests := int(min(int64(keep.PerShard)*int64(shares), base.NoRequestLimit))
-	return kvfsm.Retention{Requests: requests, Shares: shares, Retention: keep.Retention, Least: h.minRequestAge}
+	return kvfsm.Retention{Requests: requests, Shares: shares, Retention: keep.Retention, MinAge: h.minRequestAge}
 }
 
 // failureStreak distinguishes a persistent failure of sweeps from a transient one.

@@ -31,7 +31,7 @@ func (h *Host) recycle(d *inflight.Draft) {
 // propose submits a transaction to the log and waits for the decision. If the outcome is unknown, the error has a request ID
 // that Outcome accepts.
 func (h *Host) propose(ctx context.Context, txn *logentry.Txn) error {
-	if txn.IsNew() {
+	if txn.ExceedsVersion1() {
 		if err := h.raiseFormat(ctx, txn); err != nil {
 			return inflight.NotApplied(err)
 		}
@@ -55,7 +55,7 @@ func (h *Host) propose(ctx context.Context, txn *logentry.Txn) error {
 			}
 		}
 	}
-	return h.unknownOutcomes.Name(txn, err)
+	return h.unknownOutcomes.AssignID(txn, err)
 }
 
 // Write applies one write. It returns the key's new version or, for a delete, the version that was removed.
@@ -158,7 +158,7 @@ func (h *Host) Barrier(ctx context.Context) error {
 	case err == nil || !errors.Is(err, base.ErrIndeterminate):
 		return err
 	case ctx.Err() != nil:
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	return fmt.Errorf("%w: %v", base.ErrUnavailable, err)
 }

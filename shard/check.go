@@ -33,9 +33,9 @@ func CheckRemove(nodes []Node, groups []GroupPlacement, node string) error {
 	return nil
 }
 
-// CopiesWithout returns the smallest number of replicas that any shard would have after node was drained, assuming that suspect
+// ReplicasWithout returns the smallest number of replicas that any shard would have after node was drained, assuming that suspect
 // nodes do not return. The catalog does not count.
-func CopiesWithout(nodes []Node, groups []GroupPlacement, node string) int {
+func ReplicasWithout(nodes []Node, groups []GroupPlacement, node string) int {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
 		if nodes[i].ID == node || nodes[i].State == NodeSuspect {

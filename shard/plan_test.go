@@ -468,7 +468,7 @@ func TestCopiesWithout(t *testing.T) {
 		nodes, g := parse(t, "A1 B2 C3", c.states)
 		nodes = slices.DeleteFunc(nodes, func(n shard.Node) bool { return !strings.Contains(c.states, n.ID+"=") })
 		catalog := shard.GroupPlacement{ID: base.CatalogGroup, Factor: 1}
-		if got := shard.CopiesWithout(nodes, []shard.GroupPlacement{g, catalog}, c.node); got != c.want {
+		if got := shard.ReplicasWithout(nodes, []shard.GroupPlacement{g, catalog}, c.node); got != c.want {
 			t.Errorf("%s without %s: %d copies, want %d", c.states, c.node, got, c.want)
 		}
 	}

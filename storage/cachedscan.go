@@ -56,7 +56,7 @@ func (ms *MergedScan) addCached(sc *Scanner) (finished, more bool, err error) {
 		if err := cmp.Or(view.Each(position, upper, ms.sn.fetch, add), invalid); err != nil {
 			return true, false, err
 		}
-		if view.Worn() {
+		if view.NeedsRefresh() {
 			ms.refresh(view)
 		}
 		position = view.Upper()

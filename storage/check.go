@@ -127,7 +127,7 @@ func (c *checker) checkTables(ctx context.Context, s *Store) error {
 	for _, table := range diskio.Tables(s.db) {
 		err := s.fs.CheckTable(ctx, table.Name, 0)
 		if ctx.Err() != nil {
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 		if err != nil {
 			c.problem("data file %s: %v", table.Name, err)
@@ -172,7 +172,7 @@ func (e *entryChecker) run(ctx context.Context) error {
 		return ctx.Err()
 	})
 	if ctx.Err() != nil {
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	if err != nil {
 		e.problem("entries of shard %s: %v", e.name(), err)

@@ -38,7 +38,7 @@ func Claim(cfg Config) (*Directory, error) {
 	if err := checkComplete(cfg.FS, dir); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	if err := diskio.SyncFound(cfg.FS, dir, cfg.FS.PathJoin(dir, filesDir)); err != nil {
+	if err := diskio.SyncExistingDirs(cfg.FS, dir, cfg.FS.PathJoin(dir, filesDir)); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	cfg.watchdog = new(diskio.Watchdog)

@@ -16,7 +16,7 @@ func (s *Store) Compact(ctx context.Context, progress func(base.Progress)) error
 	total := int64(s.id.Shards + 1)
 	for i := range total {
 		if ctx.Err() != nil {
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 		if err := s.compactShard(ctx, nthShard(s.id, int(i))); err != nil {
 			return err
@@ -47,7 +47,7 @@ func (s *Store) compactSpan(ctx context.Context, span pebble.KeyRange) (err erro
 	err = s.db.Compact(spaceCtx, span.Start, span.End, true)
 	switch {
 	case callerCtx.Err() != nil:
-		return base.GivenUp(callerCtx)
+		return base.ContextEndedError(callerCtx)
 	case ctx.Err() != nil && s.fence.Err() == nil:
 		return errClosed()
 	case err != nil && spaceCtx.Err() != nil:
@@ -64,7 +64,7 @@ func (s *Store) compactSpan(ctx context.Context, span pebble.KeyRange) (err erro
 func (s *Store) cancelOnNoSpace(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	failure, cause := s.fs.Backoff.Failures.Changed(), fmt.Errorf("%w: not enough disk space for a compaction; free up space", base.ErrNoSpace)
-	if !s.fs.Backoff.Outwait(ctx.Done()) {
+	if !s.fs.Backoff.WaitForResume(ctx.Done()) {
 		cancel(cause)
 	}
 	go func() {

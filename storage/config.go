@@ -143,16 +143,16 @@ type Config struct {
 	// goroutine of the store. It must not call Close.
 	OnFence func(error)
 
-	building bool             // Build is filling the store, and writes the identity last
-	inMemory bool             // Dir was ""
-	kept     *diskio.Kept     // the small files of the directory
-	keys     *cryptfs.Keys    // the data keys that FS uses; nil if the directory is not encrypted
-	watchdog *diskio.Watchdog // monitors the operations of FS; set by Claim
+	building bool                   // Build is filling the store, and writes the identity last
+	inMemory bool                   // Dir was ""
+	kept     *diskio.SmallFileCache // the small files of the directory
+	keys     *cryptfs.Keys          // the data keys that FS uses; nil if the directory is not encrypted
+	watchdog *diskio.Watchdog       // monitors the operations of FS; set by Claim
 }
 
 // withDefaults returns the config with every zero field filled in.
 func (cfg Config) withDefaults() Config {
-	cfg.kept = new(diskio.Kept)
+	cfg.kept = new(diskio.SmallFileCache)
 	if cfg.Dir == "" {
 		cfg.FS = vfs.NewMem()
 		cfg.Dir = memDir

@@ -18,7 +18,7 @@ import (
 func (s *Store) runScrubber() {
 	ctx, cancel := s.untilUnusable(context.Background())
 	defer cancel()
-	p := diskio.Patrol{FS: s.fs, DB: s.db, Kept: []*diskio.Kept{s.cfg.kept}, Findings: &s.findings}
+	p := diskio.Scrubber{FS: s.fs, DB: s.db, Kept: []*diskio.SmallFileCache{s.cfg.kept}, Findings: &s.findings}
 	if s.cfg.keys != nil {
 		p.Kept = append(p.Kept, &s.cfg.keys.File)
 	}

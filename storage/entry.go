@@ -33,7 +33,7 @@ func readEntries(ctx context.Context, sr *stream.Reader, fn func(key, value []by
 			return err
 		}
 	}
-	return base.GivenUp(ctx)
+	return base.ContextEndedError(ctx)
 }
 
 // checkEntry validates an engine key and its value, as far as this package knows their format, and returns the key's space. The

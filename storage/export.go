@@ -47,7 +47,7 @@ func (sn *Snapshot) export(ctx context.Context, shard base.ShardID, end []byte, 
 	page := entryPage{next: keyenc.AppendShardStart(nil, shard)}
 	for more := true; more; {
 		if ctx.Err() != nil {
-			return StreamInfo{}, base.GivenUp(ctx)
+			return StreamInfo{}, base.ContextEndedError(ctx)
 		}
 		if more, err = sn.readPage(&page, end); err != nil {
 			return StreamInfo{}, err

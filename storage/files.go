@@ -18,7 +18,7 @@ type Files struct {
 	fs      FS
 	dir     string
 	ballast *diskio.Ballast
-	kept    *diskio.Kept
+	kept    *diskio.SmallFileCache
 }
 
 func (f Files) path(name string) string { return f.fs.PathJoin(f.dir, filesDir, name) }
@@ -26,7 +26,7 @@ func (f Files) path(name string) string { return f.fs.PathJoin(f.dir, filesDir, 
 // Load returns the contents of a small file, or nil if it does not exist. check must return an error for corrupt contents. Load
 // then uses the file's second copy, and rewrites both. If both are corrupt, it returns the error of check.
 func (f Files) Load(name string, check func([]byte) error) ([]byte, error) {
-	file, err := diskio.ReadTwice(f.fs, f.path(name), maxFileBytes+1, func(buf []byte) error {
+	file, err := diskio.ReadWithCopy(f.fs, f.path(name), maxFileBytes+1, func(buf []byte) error {
 		if len(buf) > maxFileBytes {
 			return fmt.Errorf("%w: %s has over %d bytes", base.ErrCorrupt, name, maxFileBytes)
 		}

@@ -59,7 +59,7 @@ func (s *Store) collectGarbage(ctx context.Context, c *collector) error {
 		c.next, c.older, c.forScans = spanOf(0).Start, olderSnapshots{}, true
 	}
 	mayRun := c.next != nil && (c.quiet || c.forScans)
-	if !mayRun || began.Before(c.notBefore) || s.fs.Backoff.Holds() || !c.older.over(&s.open) {
+	if !mayRun || began.Before(c.notBefore) || s.fs.Backoff.Paused() || !c.older.over(&s.open) {
 		return nil
 	}
 	piece, last, err := s.nextPiece(c.next)

@@ -129,8 +129,8 @@ func readIdentity(fsys vfs.FS, dir string) (Identity, error) {
 }
 
 // loadIdentity is like readIdentity, and also returns the contents of the file and its copy.
-func loadIdentity(fsys vfs.FS, dir string) (id Identity, file diskio.Twice, err error) {
-	file, err = diskio.ReadTwice(fsys, fsys.PathJoin(dir, identityFile), maxIdentityBytes, func(buf []byte) error {
+func loadIdentity(fsys vfs.FS, dir string) (id Identity, file diskio.FileWithCopy, err error) {
+	file, err = diskio.ReadWithCopy(fsys, fsys.PathJoin(dir, identityFile), maxIdentityBytes, func(buf []byte) error {
 		_, err := decodeIdentity(buf)
 		return err
 	})
@@ -142,5 +142,5 @@ func loadIdentity(fsys vfs.FS, dir string) (id Identity, file diskio.Twice, err 
 
 // writeIdentity replaces the identity of a directory, each of its two copies atomically.
 func writeIdentity(fsys vfs.FS, dir string, id Identity) error {
-	return diskio.ReplaceTwice(fsys, fsys.PathJoin(dir, identityFile), id.Encode())
+	return diskio.ReplaceWithCopy(fsys, fsys.PathJoin(dir, identityFile), id.Encode())
 }

@@ -91,7 +91,7 @@ func (s *Store) checkImportSpace(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		case <-s.stop:
 			return errClosed()
 		case <-time.After(diskPollInterval):

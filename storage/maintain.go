@@ -179,7 +179,7 @@ func (s *Store) watchL0() (settled bool) {
 	s.fs.Hold.Set(s.hold.update(now, m.Levels[:], s.cfg.MemTableBytes, s.full.Load() == nil))
 	slack := compactionSlack(&l0, s.cfg.MemTableBytes)
 	s.fs.Pace.SetSlack(slack)
-	fromPauses := s.pace.sublevelsFromPauses(l0.Sublevels, slack, s.fs.Pace.CompactionRestedWithin(paceWindow))
+	fromPauses := s.pace.sublevelsFromPauses(l0.Sublevels, slack, s.fs.Pace.CompactionPausedWithin(paceWindow))
 	if s.pace.Adapt(now, s.db, &l0, max(s.hold.extra, fromPauses), s.cfg.MemTableBytes) {
 		s.cfg.Logger.Info("writes are waiting for compactions", "sublevels", l0.Sublevels)
 	}

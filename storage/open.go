@@ -79,7 +79,7 @@ func newStore(cfg Config, ballast *diskio.Ballast) *Store {
 	}
 	guard := diskio.GuardConfig{
 		Fence: s.fence, WaitForSpace: true, SpaceInterval: diskPollInterval, OnWait: s.wakeMaintenance,
-		Relieve: func(mayWait bool) bool { return !mayWait && s.Relieve() }, // use the ballast only while opening and closing
+		Relieve: func(mayWait bool) bool { return !mayWait && s.FreeBallast() }, // use the ballast only while opening and closing
 	}
 	if cfg.Durability != Volatile { // no timeout for replicas, which must apply committed entries however long that takes
 		guard.ReadTimeout = readTimeout

@@ -40,8 +40,8 @@ func Inspect(cfg Config) (*Inspection, error) {
 	return in, errors.Join(id.Fits(cfg.NodeID, cfg.Shards), checkComplete(in.cfg.FS, cfg.Dir))
 }
 
-// CheckAlone returns the error that opening the directory as a standalone node would cause, or nil.
-func (in *Inspection) CheckAlone() error {
+// CheckStandalone returns the error that opening the directory as a standalone node would cause, or nil.
+func (in *Inspection) CheckStandalone() error {
 	if in.Identity.ClusterID != "" {
 		return errNeedsCluster(in.Identity)
 	}
@@ -65,5 +65,5 @@ func (in *Inspection) Unlock(ctx context.Context) (Files, error) {
 			return Files{}, err
 		}
 	}
-	return Files{diskio.ReadOnly(cfg.FS), cfg.Dir, new(diskio.Ballast), new(diskio.Kept)}, nil
+	return Files{diskio.ReadOnly(cfg.FS), cfg.Dir, new(diskio.Ballast), new(diskio.SmallFileCache)}, nil
 }

@@ -100,7 +100,7 @@ func (o *olderSnapshots) over(all *handles) bool {
 // shard that is too large for the free space is compacted in pieces.
 func (s *Store) freeSpace(ctx context.Context, disk *diskUsage, older *olderSnapshots) error {
 	older.note(&s.open, s.deletions.Load())
-	if err := s.Flush(ctx); err != nil || !older.over(&s.open) || s.fs.Backoff.Holds() || s.garbage() <= disk.reserve/minGarbageShare {
+	if err := s.Flush(ctx); err != nil || !older.over(&s.open) || s.fs.Backoff.Paused() || s.garbage() <= disk.reserve/minGarbageShare {
 		return err
 	}
 	for i := range s.id.Shards + 1 {

@@ -166,7 +166,7 @@ func (t *restoreTarget) checkEmpty() error {
 		return diskio.Typed("restore", err)
 	}
 	for _, name := range names {
-		if !diskio.IsOfVolume(name) && name != diskio.LockFile { // an earlier attempt may have left its lock file
+		if !diskio.IsVolumeEntry(name) && name != diskio.LockFile { // an earlier attempt may have left its lock file
 			return fmt.Errorf("%w: a restore requires a new or empty directory, but %s contains %.80q", base.ErrInvalid, t.cfg.Dir, name)
 		}
 	}
@@ -217,7 +217,7 @@ func (t *restoreTarget) remove() {
 	}
 	names, _ := fsys.List(t.cfg.Dir)
 	for _, name := range names {
-		if name != identityFile && name != diskio.LockFile && !diskio.IsOfVolume(name) {
+		if name != identityFile && name != diskio.LockFile && !diskio.IsVolumeEntry(name) {
 			_ = fsys.RemoveAll(t.path(name))
 		}
 	}

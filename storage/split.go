@@ -84,7 +84,7 @@ type splitWriter struct {
 // add writes the next entry of shard 0 to its new shard.
 func (w *splitWriter) add(engineKey, value []byte) error {
 	if w.ctx.Err() != nil {
-		return base.GivenUp(w.ctx)
+		return base.ContextEndedError(w.ctx)
 	}
 	w.read += int64(len(engineKey) + len(value))
 	if w.read-w.reported >= splitReportBytes {

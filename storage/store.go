@@ -215,7 +215,7 @@ func (s *Store) flush(ctx context.Context) (err error) {
 	case <-s.fence.Tripped():
 		return s.fence.Err()
 	case <-ctx.Done():
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 }
 
@@ -366,9 +366,9 @@ func (s *Store) Syncs() *diskio.Syncs { return s.fs.Syncs() }
 // Watchdog returns the watchdog of the whole data directory.
 func (s *Store) Watchdog() *diskio.Watchdog { return s.cfg.watchdog }
 
-// Relieve frees a piece of the ballast, the space that the store reserves in case other programs fill the disk. It reports whether
+// FreeBallast frees a piece of the ballast, the space that the store reserves in case other programs fill the disk. It reports whether
 // a piece was left. It is for writes that cannot wait, such as Raft votes.
-func (s *Store) Relieve() bool { return s.ballast.GiveUp() }
+func (s *Store) FreeBallast() bool { return s.ballast.FreePiece() }
 
 // StopWaiting makes writes that wait for space fail, now and later, which fences the store. It is for a
 // caller that is about to close the store.

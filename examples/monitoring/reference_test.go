@@ -25,7 +25,7 @@ func libraryCollector() prometheus.Collector {
 	set.Raise("slow_disk", "")
 	return metrics.NewCollector(set, func() (base.Stats, metrics.Parts) {
 		return base.Stats{RequestBytes: 1, Storage: base.StorageStats{ScanCacheMisses: 1}}, metrics.Parts{
-			Shards: []metrics.ShardPart{{}}, Peers: []metrics.PeerPart{{Node: "b"}}, CertEnd: time.Now(), Watched: true, ZoneDependent: 1, RegroupWaits: 1,
+			Shards: []metrics.ShardPart{{}}, Peers: []metrics.PeerPart{{Node: "b"}}, CertExpiry: time.Now(), Watched: true, ZoneDependent: 1, RegroupWaits: 1,
 			Stages: map[string]base.Timings{"queue": {}}, Syncs: map[string]base.Timings{"wal": {}},
 			Nodes: map[string]int{"active": 1}, Repairs: map[string]int64{"made": 0}, Eviction: []base.EvictionStatus{{}},
 			Transient: true, WithoutReplicas: 1,

@@ -127,7 +127,7 @@ func TestGrantOfSeveralRoles(t *testing.T) {
 			t.Error("three roles")
 		}
 	}
-	if p.Grant(nil).Somewhere(allRights) {
+	if p.Grant(nil).AllowsOnAnyKey(allRights) {
 		t.Error("no roles")
 	}
 }

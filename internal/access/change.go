@@ -37,9 +37,9 @@ func (p *Policy) PutRole(r Role) ([]base.Write, error) {
 	return p.put(key, value, old)
 }
 
-// WithPresentRules returns the existing role with r's name, with those rules of r appended that it does not have yet. If no such role
+// MergeWithExisting returns the existing role with r's name, with those rules of r appended that it does not have yet. If no such role
 // exists, it returns r.
-func (p *Policy) WithPresentRules(r Role) Role {
+func (p *Policy) MergeWithExisting(r Role) Role {
 	have := p.roles[r.Name]
 	if have == nil {
 		return r

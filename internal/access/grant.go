@@ -118,12 +118,12 @@ func (g *Grant) everySpan(r base.Range, holds func(*span) bool) bool {
 	return true
 }
 
-// Somewhere reports whether a rule allows one of the given permissions on at least one key. It ignores denials, so it must only guard
+// AllowsOnAnyKey reports whether a rule allows one of the given permissions on at least one key. It ignores denials, so it must only guard
 // calls that reveal no data without a further check.
-func (g *Grant) Somewhere(any Access) bool { return g.allow&any != 0 }
+func (g *Grant) AllowsOnAnyKey(any Access) bool { return g.allow&any != 0 }
 
-// Overall reports whether at least one of the given cache-wide permissions, such as MayOperate, is allowed and not denied.
-func (g *Grant) Overall(any Access) bool { return g.allow&^g.deny&any&cacheWideRights != 0 }
+// AllowsCacheWide reports whether at least one of the given cache-wide permissions, such as MayOperate, is allowed and not denied.
+func (g *Grant) AllowsCacheWide(any Access) bool { return g.allow&^g.deny&any&cacheWideRights != 0 }
 
 // Denies reports whether at least one of the given cache-wide permissions is denied.
 func (g *Grant) Denies(any Access) bool { return g.deny&any&cacheWideRights != 0 }

@@ -58,7 +58,7 @@ func TestLaterRightsOnOlderNodes(t *testing.T) {
 				scan = base.All()
 			}
 			for need := MayRead; need <= MayAudit; need <<= 1 {
-				if older.Key(key, need) != want.Key(key, need) || older.Overall(need) != want.Overall(need) ||
+				if older.Key(key, need) != want.Key(key, need) || older.AllowsCacheWide(need) != want.AllowsCacheWide(need) ||
 					need == MayRead && scan != base.All() && older.Range(scan, need) != want.Range(scan, need) ||
 					want.Range(scan, MayRead) && !older.Range(scan, MayRead) {
 					t.Fatalf("an older node takes %+v for something else: %v on %v and %v", role.Rules, need, key, scan)
@@ -71,7 +71,7 @@ func TestLaterRightsOnOlderNodes(t *testing.T) {
 		}
 		back, sent := grantOf(again.Rules), grantOf(role.Rules)
 		for need := MayRead; need != 0; need <<= 1 {
-			if back.Overall(need) != sent.Overall(need) || back.Range(base.All(), need) != sent.Range(base.All(), need) {
+			if back.AllowsCacheWide(need) != sent.AllowsCacheWide(need) || back.Range(base.All(), need) != sent.Range(base.All(), need) {
 				t.Fatalf("%+v became %+v: %v", role, again, need)
 			}
 		}
@@ -87,7 +87,7 @@ func TestRulesAboutNoKey(t *testing.T) {
 	} {
 		role := Role{Name: "r", Rules: []Rule{rule, rule, rule}}
 		again, err := decodeRole(encodeRole(&role))
-		if err != nil || !slices.Equal(again.Rules, role.Rules) || grantOf(again.Rules).Overall(cacheWideRights) {
+		if err != nil || !slices.Equal(again.Rules, role.Rules) || grantOf(again.Rules).AllowsCacheWide(cacheWideRights) {
 			t.Errorf("%+v became %+v, %v", role, again, err)
 		}
 	}

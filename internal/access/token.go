@@ -77,9 +77,9 @@ func (p *Policy) Verify(secret string, now time.Time) (Token, bool) {
 	return known.Token, true
 }
 
-// Holder returns the current Grant and expiry time of a token that was verified earlier, under this Policy or an older one. g is nil
+// GrantOfToken returns the current Grant and expiry time of a token that was verified earlier, under this Policy or an older one. g is nil
 // if the token has been revoked.
-func (p *Policy) Holder(t *Token) (g *Grant, expires time.Time) {
+func (p *Policy) GrantOfToken(t *Token) (g *Grant, expires time.Time) {
 	known := p.tokens[t.ID]
 	if known == nil || !known.Created.Equal(t.Created) {
 		return nil, time.Time{}
@@ -87,8 +87,8 @@ func (p *Policy) Holder(t *Token) (g *Grant, expires time.Time) {
 	return known.grant(), known.Expires
 }
 
-// Life returns the time from the last renewal of a token, or from its creation, to its expiry.
-func (p *Policy) Life(t *Token) time.Duration {
+// Lifetime returns the time from the last renewal of a token, or from its creation, to its expiry.
+func (p *Policy) Lifetime(t *Token) time.Duration {
 	if known := p.tokens[t.ID]; known != nil && known.written.After(t.Created) && known.written.Before(t.Expires) {
 		return t.Expires.Sub(known.written)
 	}

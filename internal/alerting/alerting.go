@@ -55,7 +55,7 @@ const (
 	minUnusualRate = 10
 )
 
-// Sample holds the measurements of a node for one call of Watch.Look.
+// Sample holds the measurements of a node for one call of Watch.Evaluate.
 type Sample struct {
 	SlowSyncs     time.Duration // time spent in slow fsyncs, in the last minute or two
 	SyncTail      time.Duration // the fsync latency in the same period; see diskio.Syncs.Tail
@@ -64,7 +64,7 @@ type Sample struct {
 	Shards        int
 	Leaderless    int    // the number of local replicas that know no leader
 	LeaderChanges uint64 // total, without planned transfers
-	Left          int64  // free bytes on the disk beyond its reserve; 0 if not measured
+	FreeBytes     int64  // free bytes on the disk beyond its reserve; 0 if not measured
 	// Lags holds, by node, how many log entries its furthest behind replica lacks. Only one node of a cluster measures it, and it is
 	// empty on the others.
 	Lags map[string]uint64
@@ -76,7 +76,7 @@ type Sample struct {
 	Copies     Copies
 }
 
-// Watch monitors a node, and raises and clears its alerts. Look must not be called concurrently.
+// Watch monitors a node, and raises and clears its alerts. Evaluate must not be called concurrently.
 type Watch struct {
 	options base.AlertOptions
 	set     *metrics.Set
@@ -120,8 +120,8 @@ func (w *Watch) check(now time.Time, name string, value, limit float64, lasts ti
 	}
 }
 
-// Look evaluates the latest measurements, and raises or clears alerts.
-func (w *Watch) Look(now time.Time, s Sample) {
+// Evaluate evaluates the latest measurements, and raises or clears alerts.
+func (w *Watch) Evaluate(now time.Time, s Sample) {
 	w.check(now, NoLeader, float64(s.Leaderless), 0.5, maxLeaderlessTime, func() string {
 		return fmt.Sprintf("%d of %d shards have no leader known to this node and serve only stale reads", s.Leaderless, s.Shards)
 	})
@@ -183,14 +183,14 @@ func (w *Watch) checkSyncs(now time.Time, s *Sample) {
 
 // checkDisk raises DiskFilling if the disk will soon be full at its current growth rate.
 func (w *Watch) checkDisk(now time.Time, s *Sample) {
-	if s.Left <= 0 || s.Left == math.MaxInt64 {
+	if s.FreeBytes <= 0 || s.FreeBytes == math.MaxInt64 {
 		return
 	}
-	w.freeSpace.add(now, float64(s.Left))
-	gained, in := w.freeSpace.change(float64(s.Left))
+	w.freeSpace.add(now, float64(s.FreeBytes))
+	gained, in := w.freeSpace.change(float64(s.FreeBytes))
 	urgency := 0.0 // the forecast period divided by the time until the disk is full
 	if gained < 0 && in >= minGrowthHistory {
-		urgency = forecastPeriod.Seconds() / (float64(s.Left) / -gained * in.Seconds())
+		urgency = forecastPeriod.Seconds() / (float64(s.FreeBytes) / -gained * in.Seconds())
 	}
 	w.check(now, DiskFilling, urgency, 1, fillingFor, func() string {
 		return fmt.Sprintf("the disk will be full in %v at the last hour's growth rate; free disk space or add a node",

@@ -38,7 +38,7 @@ func (n *node) run(passes time.Duration, s Sample, do func()) {
 		if do != nil {
 			do()
 		}
-		n.w.Look(n.now, s)
+		n.w.Evaluate(n.now, s)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestSilence(t *testing.T) {
 		if minute%7 == 0 {
 			tail = time.Duration(float64(2*time.Millisecond) * math.Exp(2.3*r.Float64()))
 		}
-		n.run(time.Minute, Sample{SyncTail: tail, Shards: 30, LeaderChanges: uint64(minute / 10), Left: int64(1e12) - int64(minute)*1e7}, func() {
+		n.run(time.Minute, Sample{SyncTail: tail, Shards: 30, LeaderChanges: uint64(minute / 10), FreeBytes: int64(1e12) - int64(minute)*1e7}, func() {
 			n.put(load, tail, nil)()
 			if r.IntN(1000) == 0 {
 				n.Observe(metrics.OpPut, 0, base.ErrUnavailable)
@@ -143,7 +143,7 @@ func TestDisk(t *testing.T) {
 	left := int64(100e9)
 	for range 60 { // 1 GB a minute: 100 minutes
 		left -= 1e9
-		n.run(time.Minute, Sample{Left: left}, nil)
+		n.run(time.Minute, Sample{FreeBytes: left}, nil)
 	}
 	if len(n.log) != 1 || !strings.HasPrefix(n.log[0], "disk_filling true") {
 		t.Errorf("a disk that will be full in an hour: %q", n.log)
@@ -209,7 +209,7 @@ func TestDiskThatIsLookedAtAMomentEarly(t *testing.T) {
 	n := newNode(base.AlertOptions{})
 	for minute := range int64(90) { // 1 GB a minute, and five hours are left at the end
 		n.now = n.now.Add(time.Minute - time.Millisecond)
-		n.w.Look(n.now, Sample{Left: 390e9 - minute*1e9})
+		n.w.Evaluate(n.now, Sample{FreeBytes: 390e9 - minute*1e9})
 	}
 	n.want(t, "five hours")
 }

@@ -120,7 +120,7 @@ func (d DirStore) walk(ctx context.Context, dir, prefix, after string, yield fun
 	var found []base.ObjectInfo
 	for _, e := range entries {
 		name := dir + e.Name()
-		if e.Name()[0] == '.' || diskio.IsOfVolume(e.Name()) || !strings.HasPrefix(name, prefix) && !strings.HasPrefix(prefix, name+"/") {
+		if e.Name()[0] == '.' || diskio.IsVolumeEntry(e.Name()) || !strings.HasPrefix(name, prefix) && !strings.HasPrefix(prefix, name+"/") {
 			continue
 		}
 		if name+"0" <= after { // "0" follows "/", so this name and all names below it sort before after

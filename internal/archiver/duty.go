@@ -80,8 +80,8 @@ func (d *Duty) Note(r DutyRequest) {
 // Able reports whether this node's latest test, within OfferTime, has shown that it can take over.
 func (d *Duty) Able() bool { return d.able.Load() }
 
-// FallsTo reports whether node is the one that should archive. leads says whether node leads the catalog.
-func (d *Duty) FallsTo(node string, leads bool) bool {
+// IsHeldBy reports whether node is the one that should archive. leads says whether node leads the catalog.
+func (d *Duty) IsHeldBy(node string, leads bool) bool {
 	holder := d.holder()
 	if holder == "" {
 		return leads

@@ -10,11 +10,11 @@ func TestAppointmentEndsUnlessRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var d Duty
 		d.Note(DutyRequest{Appoint: "b"})
-		if d.FallsTo("a", true) || !d.FallsTo("b", false) {
+		if d.IsHeldBy("a", true) || !d.IsHeldBy("b", false) {
 			t.Error("the appointed node does not have the duty")
 		}
 		time.Sleep(appointmentTime + time.Second)
-		if !d.FallsTo("a", true) || d.FallsTo("b", false) {
+		if !d.IsHeldBy("a", true) || d.IsHeldBy("b", false) {
 			t.Error("the duty has not returned to the leader")
 		}
 	})

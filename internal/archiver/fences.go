@@ -40,7 +40,7 @@ func (p *Pair) RenewFences(ctx context.Context, s *Survey, current uint32) (fail
 
 // PublishReplacements calls Publish for the authentic claims that the current lineage has made on rivals, which are all its claims
 // except its Origin. Such a claim is at first written only to the rival's store.
-func (p *Pair) PublishReplacements(ctx context.Context, current *Surveyed) (failures error) {
+func (p *Pair) PublishReplacements(ctx context.Context, current *SurveyedLineage) (failures error) {
 	for _, claim := range current.From {
 		if claim == current.Origin() {
 			continue

@@ -47,7 +47,7 @@ func fetch[T any](ctx context.Context, n int, size func(int) int64, get func(con
 			}
 			r := <-results[i%fetchObjects]
 			if ctx.Err() != nil { // a store may ignore the context
-				r = result{err: base.GivenUp(ctx)}
+				r = result{err: base.ContextEndedError(ctx)}
 			}
 			if bytes -= size(i); !yield(r.value, r.err) {
 				return

@@ -33,7 +33,7 @@ func Inspect(ctx context.Context, store base.ObjectStore, full bool) ([]Descript
 	for _, in := range all {
 		markers = append(markers, in.markers...)
 	}
-	claims := &Survey{lineages: map[uint32]*Surveyed{}}
+	claims := &Survey{lineages: map[uint32]*SurveyedLineage{}}
 	claims.connect(markers)
 	list := []Description{}
 	for _, in := range all {
@@ -45,7 +45,7 @@ func Inspect(ctx context.Context, store base.ObjectStore, full bool) ([]Descript
 }
 
 // addTo adds what the markers say to the description of a lineage.
-func (l *Surveyed) addTo(d Description) Description {
+func (l *SurveyedLineage) addTo(d Description) Description {
 	d.End = l.End
 	if claim, found := l.Winner(); found {
 		d.Successor, d.Fork = lineageName(claim.Next), claim.Version

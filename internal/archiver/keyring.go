@@ -136,7 +136,7 @@ func (f *keyringFile) unwrap(unwrap func([]byte) ([]byte, error)) ([]byte, error
 	key, err := unwrap(f.Wrapped)
 	for i := 0; err != nil && i < len(f.Others); i++ {
 		var failed error
-		if key, failed = f.Others[i].Open(unwrap); failed == nil || cryptfs.IsNoAnswer(failed) {
+		if key, failed = f.Others[i].Open(unwrap); failed == nil || cryptfs.IsProviderUnavailable(failed) {
 			err = failed
 		}
 	}
@@ -147,7 +147,7 @@ func (f *keyringFile) unwrap(unwrap func([]byte) ([]byte, error)) ([]byte, error
 // If newKey is false, it reuses the data key of the newest keyring instead, provided that this node can open that keyring.
 func (k *keyring) rotate(ctx context.Context, e *encoder, lineage string, now base.Version, masters storage.BackupKeys, newKey bool) error {
 	if k.loading.Acquire(ctx, 1) != nil {
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	defer k.loading.Release(1)
 	key, wrapped, err := cryptfs.NewKey(ctx, masters.Own)

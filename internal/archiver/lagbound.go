@@ -66,7 +66,7 @@ func (a *Archiver) CatchUp(ctx context.Context) error {
 	s.endPause()
 	for n := 0; s.state().caughtUp < request; n++ {
 		if !backoff.Sleep(ctx, min(time.Millisecond<<min(n, 8), pollInterval)) {
-			return cmp.Or(a.failure(taskLog), base.GivenUp(ctx))
+			return cmp.Or(a.failure(taskLog), base.ContextEndedError(ctx))
 		}
 		if a.current() != s {
 			return ErrNotArchiving

@@ -358,7 +358,7 @@ func (s *session) waitForVersion(ctx context.Context, v base.Version) error {
 	s.requestAdvance(v)
 	for n := 0; s.state().at < v; n++ {
 		if !backoff.Sleep(ctx, min(time.Millisecond<<min(n, 8), pollInterval)) {
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 	}
 	return nil

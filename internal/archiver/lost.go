@@ -15,7 +15,7 @@ import (
 
 // Stretch is the part of a lineage with the versions in (After, To].
 type Stretch struct {
-	*Surveyed
+	*SurveyedLineage
 	After, To base.Version
 }
 
@@ -60,7 +60,7 @@ func (p *Pair) Divide(ctx context.Context) (lost, kept []Stretch, doubt, _ error
 
 // divide is Divide for one family. It splits each lineage at the version up to which current has inherited its data. kept has an entry
 // for every lineage, even for those without a log. divide returns nothing if current is not the current lineage of its family.
-func (s *Survey) divide(current *Surveyed) (lost, kept []Stretch, doubt error) {
+func (s *Survey) divide(current *SurveyedLineage) (lost, kept []Stretch, doubt error) {
 	history := s.History(current.ID)
 	if history[0] != current {
 		return nil, nil, nil
@@ -68,13 +68,13 @@ func (s *Survey) divide(current *Surveyed) (lost, kept []Stretch, doubt error) {
 	keptUpTo, keptBefore := keptVersions(history), s.keptBefore(current)
 	for _, l := range s.Family(current.ID) {
 		after := keptUpTo[l]
-		kept = append(kept, Stretch{Surveyed: l, To: after})
+		kept = append(kept, Stretch{SurveyedLineage: l, To: after})
 		keptWhole := l.End != 0 && l.End <= after
 		if l == current || keptWhole {
 			continue
 		}
 		if l.Store != nil {
-			lost = append(lost, Stretch{Surveyed: l, After: after, To: base.PendingVersion})
+			lost = append(lost, Stretch{SurveyedLineage: l, After: after, To: base.PendingVersion})
 		}
 		doubt = cmp.Or(doubt, l.doubt(keptBefore[l] > after))
 	}
@@ -85,8 +85,8 @@ func (s *Survey) divide(current *Surveyed) (lost, kept []Stretch, doubt error) {
 }
 
 // keptVersions returns, for each lineage in history, the version up to which history[0] has inherited that lineage's data.
-func keptVersions(history []*Surveyed) map[*Surveyed]base.Version {
-	keptUpTo := map[*Surveyed]base.Version{}
+func keptVersions(history []*SurveyedLineage) map[*SurveyedLineage]base.Version {
+	keptUpTo := map[*SurveyedLineage]base.Version{}
 	upTo := base.PendingVersion
 	for _, l := range history {
 		keptUpTo[l] = upTo
@@ -97,8 +97,8 @@ func keptVersions(history []*Surveyed) map[*Surveyed]base.Version {
 
 // keptBefore is like keptVersions for the time before the takeover by current. It returns, for each lineage, the version up to which
 // the lineages that current has replaced had inherited its data.
-func (s *Survey) keptBefore(current *Surveyed) map[*Surveyed]base.Version {
-	kept := map[*Surveyed]base.Version{}
+func (s *Survey) keptBefore(current *SurveyedLineage) map[*SurveyedLineage]base.Version {
+	kept := map[*SurveyedLineage]base.Version{}
 	for _, claim := range current.From {
 		ended := s.Lineage(claim.Lineage)
 		if winner, _ := ended.Winner(); winner.Next != current.ID {
@@ -113,7 +113,7 @@ func (s *Survey) keptBefore(current *Surveyed) map[*Surveyed]base.Version {
 
 // doubt returns why the log of an ended lineage may lack writes, or nil. A lineage without a log is assumed to have been pruned,
 // unless the last takeover has discarded a part of it (newlyDiscarded).
-func (l *Surveyed) doubt(newlyDiscarded bool) error {
+func (l *SurveyedLineage) doubt(newlyDiscarded bool) error {
 	switch {
 	case l.Store == nil && newlyDiscarded:
 		return fmt.Errorf("lineage %s is in none of these archives", lineageName(l.ID))

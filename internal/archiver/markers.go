@@ -63,8 +63,8 @@ func ParseLineage(name string) uint32 {
 	return uint32(id)
 }
 
-// Point formats a version both as a time and as a number, the two forms in which a user can specify a restore target.
-func Point(v base.Version) string { return formatPoint(v) }
+// FormatPoint formats a version both as a time and as a number, the two forms in which a user can specify a restore target.
+func FormatPoint(v base.Version) string { return formatPoint(v) }
 
 func (m Marker) name() string {
 	return fmt.Sprintf("%s%s%016d-%016d-%08x-%s", lineageName(m.Lineage), markersDir, m.At, m.Version, m.Next, m.Kind)
@@ -140,14 +140,14 @@ func listCopies(ctx context.Context, store base.ObjectStore, timeout time.Durati
 	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var listed siteObjects
-	returned, err := outside.Outlast(bounded, time.Second, outside.Start(func() (err error) {
+	returned, err := outside.WaitWithGrace(bounded, time.Second, outside.Start(func() (err error) {
 		listed, err = listMarkers(bounded, store, copiesDir, "")
 		return err
 	}))
 	timedOut := err != nil && bounded.Err() != nil
 	switch {
 	case ctx.Err() != nil:
-		return nil, base.GivenUp(ctx)
+		return nil, base.ContextEndedError(ctx)
 	case !returned || timedOut:
 		return nil, NoResponse(timeout)
 	}

@@ -44,7 +44,7 @@ func TestNamesOfAPair(t *testing.T) {
 	pair := &Pair{Own: store}
 	claim := Marker{Kind: MarkSuccessor, Lineage: 10, Version: 7, Next: 11, At: 9}
 	beat := Heartbeat{Lineage: 10, At: 6, Site: 12, Format: 7, Node: "node/1-a"}
-	if err := errors.Join(pair.Publish(ctx, claim), pair.Prove(ctx, store, 10), Ping(ctx, store, 10, 5), pair.PutHeartbeat(ctx, store, beat),
+	if err := errors.Join(pair.Publish(ctx, claim), pair.CheckReplayAndWrite(ctx, store, 10), Ping(ctx, store, 10, 5), pair.PutHeartbeat(ctx, store, beat),
 		pair.PutBound(ctx, 10, LagBound{Sequence: 3, Wait: 30 * time.Second})); err != nil {
 		t.Fatal(err)
 	}

@@ -228,9 +228,9 @@ func serviceFailure(err error) error {
 	return err
 }
 
-// Prove returns an error unless this node could replay a lineage and then take over from it: the master key must open the lineage's
+// CheckReplayAndWrite returns an error unless this node could replay a lineage and then take over from it: the master key must open the lineage's
 // newest keyring, and the site must be able to write to its stores.
-func (p *Pair) Prove(ctx context.Context, store base.ObjectStore, lineage uint32) error {
+func (p *Pair) CheckReplayAndWrite(ctx context.Context, store base.ObjectStore, lineage uint32) error {
 	name, err := objects{store}.first(ctx, lineageName(lineage)+keysDir, "")
 	if err == nil && name != "" {
 		_, _, err = newestKey(ctx, store, lineage, p.Keys)

@@ -90,7 +90,7 @@ func (s *session) pruneEnded(ctx context.Context, survey *Survey, cutoff base.Ve
 	if history[0].ID != s.id {
 		return nil
 	}
-	needed := map[*Surveyed]bool{}
+	needed := map[*SurveyedLineage]bool{}
 	for _, l := range history {
 		needed[l] = true
 		if l.Store == nil {
@@ -117,7 +117,7 @@ func (s *session) pruneEnded(ctx context.Context, survey *Survey, cutoff base.Ve
 }
 
 // pruneLineage deletes a lineage if it was claimed and last written before cutoff. Its markers and keyrings remain (see isFence).
-func (s *session) pruneLineage(ctx context.Context, l *Surveyed, cutoff base.Version) error {
+func (s *session) pruneLineage(ctx context.Context, l *SurveyedLineage, cutoff base.Version) error {
 	markers, err := s.pair.ReadMarkers(ctx, l.Store, l.ID, true)
 	if err == nil && len(markers.Claims) == 0 { // after a rotation of the master key, only a copy can be authenticated
 		markers, err = s.pair.ReadCopies(ctx, s.opts.Store, l.ID, true)

@@ -122,7 +122,7 @@ func (r *Reader) findKey(ctx context.Context, name string, id uint64) ([]byte, e
 		return nil, fmt.Errorf("%w: archive object %s is encrypted; provide the master key with --key-file or Encryption.Keys", base.ErrInvalid, name)
 	}
 	if r.ring.loading.Acquire(ctx, 1) != nil {
-		return nil, base.GivenUp(ctx)
+		return nil, base.ContextEndedError(ctx)
 	}
 	defer r.ring.loading.Release(1)
 	skipped, err := r.ring.load(ctx, r.keyrings, id)

@@ -8,9 +8,9 @@ import (
 // responseKey is the context key of the function that noteResponse calls whenever a store has responded.
 type responseKey struct{}
 
-// UntilSilent returns a context with an idle timeout: it is canceled once no request made with it has had a response from a store for
+// WithIdleTimeout returns a context with an idle timeout: it is canceled once no request made with it has had a response from a store for
 // the duration silence. Work that takes several requests can therefore finish on a slow link, and is still abandoned if a store hangs.
-func UntilSilent(ctx context.Context, silence time.Duration) (context.Context, context.CancelFunc) {
+func WithIdleTimeout(ctx context.Context, silence time.Duration) (context.Context, context.CancelFunc) {
 	watched, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(silence, cancel)
 	respond := func() {
@@ -25,7 +25,7 @@ func UntilSilent(ctx context.Context, silence time.Duration) (context.Context, c
 	}
 }
 
-// noteResponse restarts the idle timeouts that UntilSilent has attached to ctx.
+// noteResponse restarts the idle timeouts that WithIdleTimeout has attached to ctx.
 func noteResponse(ctx context.Context) {
 	if respond, ok := ctx.Value(responseKey{}).(func()); ok {
 		respond()

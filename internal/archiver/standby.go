@@ -139,8 +139,8 @@ func (p *Pair) PlanStandby(ctx context.Context, lineage string, limit base.Versi
 func (p *Pair) currentLineage(ctx context.Context, name string) (*Lineage, error) {
 	source := p.Stores()[0]
 	s := survey(ctx, responseTimeout, source, p.Own)
-	open := slices.DeleteFunc(s.Open(0), func(l *Surveyed) bool { return l.Store == nil })
-	inSource := slices.DeleteFunc(slices.Clone(open), func(l *Surveyed) bool { return !l.Own })
+	open := slices.DeleteFunc(s.Open(0), func(l *SurveyedLineage) bool { return l.Store == nil })
+	inSource := slices.DeleteFunc(slices.Clone(open), func(l *SurveyedLineage) bool { return !l.Own })
 	if len(inSource) > 0 || s.Err != nil {
 		open = inSource
 	}

@@ -41,7 +41,7 @@ func callStore(ctx context.Context, what string, timeout time.Duration, read boo
 			noteResponse(ctx)
 			return nil
 		case ctx.Err() != nil:
-			return fmt.Errorf("cannot %s: %w", what, base.GivenUp(ctx))
+			return fmt.Errorf("cannot %s: %w", what, base.ContextEndedError(ctx))
 		case errors.Is(err, fs.ErrPermission):
 			return fmt.Errorf("%w: cannot %s; check the credentials and permissions of the archive: %w", base.ErrInvalid, what, err)
 		case read && errors.Is(err, fs.ErrNotExist):

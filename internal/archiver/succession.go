@@ -18,7 +18,7 @@ import (
 // of the selected lineage that a takeover has discarded.
 func findPlans(ctx context.Context, store base.ObjectStore, target Target, keys cryptfs.Provider) (_ []*plan, warning string, _ error) {
 	var s *Survey
-	var start *Surveyed
+	var start *SurveyedLineage
 	if target.Follow && !strings.Contains(target.Lineage, "@") {
 		s = survey(ctx, responseTimeout, store, target.Others...) // ignore s.Err: other stores may be lost, and planning reports this one
 		start = s.startOfRestore(target.Lineage)
@@ -40,7 +40,7 @@ func findPlans(ctx context.Context, store base.ObjectStore, target Target, keys 
 		plans, err = s.plan(ctx, chosen, target.To, len(s.lineages))
 	}
 	if err == nil && chosen != start {
-		leftOut := Stretch{Surveyed: start, After: keptVersions(s.ancestry(chosen))[start], To: cmp.Or(target.To, base.PendingVersion)}
+		leftOut := Stretch{SurveyedLineage: start, After: keptVersions(s.ancestry(chosen))[start], To: cmp.Or(target.To, base.PendingVersion)}
 		warning = JoinWarnings(warning, leftOut.describeLeftOut(ctx, keys))
 	}
 	return plans, warning, err
@@ -76,7 +76,7 @@ func (k Stretch) describeLeftOut(ctx context.Context, keys cryptfs.Provider) str
 
 // startOfRestore returns the lineage from which a restore follows claims: the named one or, if name is empty, the newest lineage of
 // the only family in the store. It returns nil if there is no such lineage, or if there is no claim to follow.
-func (s *Survey) startOfRestore(name string) (start *Surveyed) {
+func (s *Survey) startOfRestore(name string) (start *SurveyedLineage) {
 	for _, l := range s.lineages {
 		switch {
 		case l.Store == nil:
@@ -97,7 +97,7 @@ func (s *Survey) startOfRestore(name string) (start *Surveyed) {
 
 // newestFor returns the lineage in which to restore the version to; 0 is the latest. If the log of start reaches that version, it
 // returns start, even if a failover has discarded the version. Otherwise it returns the newest successor that had begun by then.
-func (s *Survey) newestFor(ctx context.Context, start *Surveyed, to base.Version) (*Surveyed, error) {
+func (s *Survey) newestFor(ctx context.Context, start *SurveyedLineage, to base.Version) (*SurveyedLineage, error) {
 	if to != 0 {
 		if reaches, err := start.WrittenAfter(ctx, to-1); reaches || err != nil {
 			return start, err
@@ -115,7 +115,7 @@ func (s *Survey) newestFor(ctx context.Context, start *Surveyed, to base.Version
 
 // plan plans the restore of the version to in the lineage from. If that lineage has no base for the target, the plan starts with the
 // base of a predecessor. hops bounds the recursion, in case the claims form a cycle.
-func (s *Survey) plan(ctx context.Context, from *Surveyed, to base.Version, hops int) ([]*plan, error) {
+func (s *Survey) plan(ctx context.Context, from *SurveyedLineage, to base.Version, hops int) ([]*plan, error) {
 	all, err := listNonEmpty(ctx, from.Store, lineageName(from.ID))
 	if err != nil {
 		return nil, err
@@ -155,7 +155,7 @@ func (s *Survey) plan(ctx context.Context, from *Surveyed, to base.Version, hops
 
 // writerAt returns the lineage that the primary was writing at the version at, before the lineage restored took over. Among the
 // lineages of the family whose logs reach that version, it is the one that had taken over last. writerAt returns nil if there is none.
-func (s *Survey) writerAt(ctx context.Context, restored *Surveyed, at base.Version) (writer *Surveyed, _ error) {
+func (s *Survey) writerAt(ctx context.Context, restored *SurveyedLineage, at base.Version) (writer *SurveyedLineage, _ error) {
 	for _, l := range s.Family(restored.ID)[1:] {
 		origin := l.Origin()
 		began := origin.At

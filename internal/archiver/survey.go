@@ -19,11 +19,11 @@ type Survey struct {
 	// Err is why a store could not be read. The lineages in that store are missing.
 	Err error
 
-	lineages map[uint32]*Surveyed
+	lineages map[uint32]*SurveyedLineage
 }
 
-// Surveyed is one lineage in a Survey. It has a log in one of the stores, or a marker names it.
-type Surveyed struct {
+// SurveyedLineage is one lineage in a Survey. It has a log in one of the stores, or a marker names it.
+type SurveyedLineage struct {
 	Markers // includes the copies of claims; nothing here is authenticated
 	ID      uint32
 	Store   base.ObjectStore // nil if no log was found
@@ -39,7 +39,7 @@ func (p *Pair) Survey(ctx context.Context, timeout time.Duration) *Survey {
 
 // survey lists the lineages in the given stores, and skips nil stores. A lineage that is in several stores is attributed to the first.
 func survey(ctx context.Context, timeout time.Duration, own base.ObjectStore, others ...base.ObjectStore) *Survey {
-	s := &Survey{lineages: map[uint32]*Surveyed{}}
+	s := &Survey{lineages: map[uint32]*SurveyedLineage{}}
 	var markers []Marker
 	for i, store := range append([]base.ObjectStore{own}, others...) {
 		if store == nil {
@@ -85,7 +85,7 @@ func (s *Survey) addStore(ctx context.Context, store base.ObjectStore, own bool,
 		}
 		id := ParseLineage(ids[i])
 		if segment, ok := parseSegment(base.ObjectInfo{Name: first}); ok && s.Lineage(id).Store == nil {
-			s.lineages[id] = &Surveyed{ID: id, Store: store, Own: own, Began: segment.After}
+			s.lineages[id] = &SurveyedLineage{ID: id, Store: store, Own: own, Began: segment.After}
 		}
 		var listed siteObjects
 		listed, err = listMarkers(ctx, store, "", ids[i]+markersDir)
@@ -95,21 +95,21 @@ func (s *Survey) addStore(ctx context.Context, store base.ObjectStore, own bool,
 }
 
 // Lineage returns a lineage, and adds it if it is unknown.
-func (s *Survey) Lineage(id uint32) *Surveyed {
+func (s *Survey) Lineage(id uint32) *SurveyedLineage {
 	if s.lineages[id] == nil {
-		s.lineages[id] = &Surveyed{ID: id}
+		s.lineages[id] = &SurveyedLineage{ID: id}
 	}
 	return s.lineages[id]
 }
 
 // Open returns the lineages that no other has claimed, without the lineage except. The one that took over last comes first.
-func (s *Survey) Open(except uint32) (open []*Surveyed) {
+func (s *Survey) Open(except uint32) (open []*SurveyedLineage) {
 	for _, l := range s.lineages {
 		if len(l.Claims) == 0 && l.ID != except && l.ID != 0 {
 			open = append(open, l)
 		}
 	}
-	slices.SortFunc(open, func(a, b *Surveyed) int {
+	slices.SortFunc(open, func(a, b *SurveyedLineage) int {
 		return cmp.Or(cmp.Compare(b.Origin().At, a.Origin().At), cmp.Compare(b.ID, a.ID))
 	})
 	return open
@@ -117,7 +117,7 @@ func (s *Survey) Open(except uint32) (open []*Surveyed) {
 
 // Origin returns l's claim on the lineage that its data came from, or the zero Marker. Any other claims of l only stopped rivals
 // (see Rivals).
-func (l *Surveyed) Origin() (origin Marker) {
+func (l *SurveyedLineage) Origin() (origin Marker) {
 	for _, m := range l.From {
 		later := origin.Kind != MarkSuccessor && m.Version >= origin.Version
 		if m.Kind == MarkSuccessor || later {
@@ -128,11 +128,11 @@ func (l *Surveyed) Origin() (origin Marker) {
 }
 
 // Family returns the lineage id, followed by all lineages that are directly or indirectly connected to it by claims.
-func (s *Survey) Family(id uint32) []*Surveyed {
-	family := []*Surveyed{s.Lineage(id)}
+func (s *Survey) Family(id uint32) []*SurveyedLineage {
+	family := []*SurveyedLineage{s.Lineage(id)}
 	for i := 0; i < len(family); i++ {
 		for _, m := range slices.Concat(family[i].Claims, family[i].From) {
-			for _, l := range []*Surveyed{s.Lineage(m.Lineage), s.Lineage(m.Next)} {
+			for _, l := range []*SurveyedLineage{s.Lineage(m.Lineage), s.Lineage(m.Next)} {
 				if !slices.Contains(family, l) {
 					family = append(family, l)
 				}
@@ -143,15 +143,15 @@ func (s *Survey) Family(id uint32) []*Surveyed {
 }
 
 // History returns the current lineage of the family of id, followed by the lineages that its data came from, newest first.
-func (s *Survey) History(id uint32) []*Surveyed {
+func (s *Survey) History(id uint32) []*SurveyedLineage {
 	family := s.Family(id)
-	open := slices.DeleteFunc(s.Open(0), func(l *Surveyed) bool { return !slices.Contains(family, l) })
+	open := slices.DeleteFunc(s.Open(0), func(l *SurveyedLineage) bool { return !slices.Contains(family, l) })
 	return s.ancestry(append(open, family[0])[0]) // fall back to id, because forged claims could leave no lineage open
 }
 
 // ancestry returns l, followed by the lineages that its data came from, newest first.
-func (s *Survey) ancestry(l *Surveyed) []*Surveyed {
-	history := []*Surveyed{l}
+func (s *Survey) ancestry(l *SurveyedLineage) []*SurveyedLineage {
+	history := []*SurveyedLineage{l}
 	for {
 		origin := history[len(history)-1].Origin()
 		if origin.Lineage == 0 || slices.Contains(history, s.Lineage(origin.Lineage)) {
@@ -165,7 +165,7 @@ func (s *Survey) ancestry(l *Surveyed) []*Surveyed {
 // These are the open lineages in the claim's family, and any that began between the family's last upload and the claim. Such a lineage
 // without a claim is started by an old release, or by a site that does not know the other site. A lineage that was written at the same
 // time as the family belongs to another cache, and is no rival.
-func (s *Survey) Rivals(ctx context.Context, claim Marker) (rivals []*Surveyed, _ error) {
+func (s *Survey) Rivals(ctx context.Context, claim Marker) (rivals []*SurveyedLineage, _ error) {
 	family := s.Family(claim.Lineage)
 	for _, l := range s.Open(claim.Next) {
 		rival := slices.Contains(family, l)
@@ -187,7 +187,7 @@ func (s *Survey) Rivals(ctx context.Context, claim Marker) (rivals []*Surveyed, 
 }
 
 // WrittenAfter reports whether the log extends past a version.
-func (l *Surveyed) WrittenAfter(ctx context.Context, v base.Version) (found bool, err error) {
+func (l *SurveyedLineage) WrittenAfter(ctx context.Context, v base.Version) (found bool, err error) {
 	if l.Store != nil {
 		err = NewTail(l.Store, l.ID, nil).eachFrom(ctx, v+1, func(Segment) bool {
 			found = true

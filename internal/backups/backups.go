@@ -65,7 +65,7 @@ func List(root string) ([]base.BackupInfo, error) {
 			return err
 		case !entry.IsDir():
 			return nil
-		case dir != root && diskio.ShowsThePast(entry.Name()): // a file system snapshot may show backups that were since removed or found corrupt
+		case dir != root && diskio.IsSnapshotOrTrashDir(entry.Name()): // a file system snapshot may show backups that were since removed or found corrupt
 			return fs.SkipDir
 		}
 		name, err := filepath.Rel(root, dir)
@@ -101,9 +101,9 @@ func isAbsent(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errno.Is(err, syscall.ENOTDIR)
 }
 
-// CheckPlace creates root if it is missing, and returns an error if backups cannot be written there. The error wraps ErrInvalid if
+// CheckRoot creates root if it is missing, and returns an error if backups cannot be written there. The error wraps ErrInvalid if
 // the problem is permanent, for example if root is a file or is not writable, and otherwise ErrUnavailable.
-func CheckPlace(root string) error {
+func CheckRoot(root string) error {
 	err := os.MkdirAll(root, 0o700)
 	if err == nil {
 		var f *os.File
@@ -210,7 +210,7 @@ func describe(root, name string) (info base.BackupInfo, err error) {
 func removeFiles(dir string) error {
 	files, err := os.ReadDir(dir)
 	for _, f := range files {
-		if !diskio.ShowsThePast(f.Name()) {
+		if !diskio.IsSnapshotOrTrashDir(f.Name()) {
 			err = cmp.Or(err, os.RemoveAll(filepath.Join(dir, f.Name())))
 		}
 	}
@@ -368,8 +368,8 @@ func unfinished(dir string) (written time.Time, found bool) {
 	return written, true
 }
 
-// GivenUp returns the names of the abandoned scheduled backups in root: those without a manifest and without recent writes.
-func GivenUp(root string) (names []string) {
+// Abandoned returns the names of the abandoned scheduled backups in root: those without a manifest and without recent writes.
+func Abandoned(root string) (names []string) {
 	entries, _ := os.ReadDir(root) // List reports any error
 	for _, entry := range entries {
 		written, found := unfinished(filepath.Join(root, entry.Name()))
@@ -395,9 +395,9 @@ func Own(list []base.BackupInfo, cluster, node string) []base.BackupInfo {
 	})
 }
 
-// Unsound returns the names of the backups that their schedule could not verify, except the newest of them, which is kept for
+// FailedVerification returns the names of the backups that their schedule could not verify, except the newest of them, which is kept for
 // inspection. list has the backups below root, newest first.
-func Unsound(root string, list []base.BackupInfo) (names []string) {
+func FailedVerification(root string, list []base.BackupInfo) (names []string) {
 	for _, b := range list {
 		if _, err := os.Lstat(filepath.Join(root, b.Name) + failedSuffix); err == nil && b.Verified == nil {
 			names = append(names, b.Name)

@@ -158,7 +158,7 @@ func TestUnfinished(t *testing.T) {
 	}
 	old, fresh, byHand := make(NameAt(now.Add(-2*abandonedAfter)), 2*abandonedAfter), make(NameAt(now), 0), make("by hand", 2*abandonedAfter)
 	backup(t, root, NameAt(now.Add(-time.Hour)), time.Hour) // is finished
-	if got := GivenUp(root); !slices.Equal(got, []string{filepath.Base(old)}) {
+	if got := Abandoned(root); !slices.Equal(got, []string{filepath.Base(old)}) {
 		t.Errorf("given up: %v", got)
 	}
 	if err := errors.Join(Remove(old), Remove(byHand)); err != nil {
@@ -195,7 +195,7 @@ func TestCheckPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	for place, want := range map[string]error{filepath.Join(root, "a", "b"): nil, root: nil, file: base.ErrInvalid, filepath.Join(file, "below"): base.ErrInvalid} {
-		if err := CheckPlace(place); !errors.Is(err, want) {
+		if err := CheckRoot(place); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", place, err, want)
 		}
 	}

@@ -17,7 +17,7 @@ type State struct {
 	lastDir            string    // the directory of the backup that last describes
 	clusterLast        time.Time // the time of the newest known backup of any node of the cluster
 	clusterLastInDoubt bool      // clusterLast may refer to a backup that has since been lost
-	takesBackups       bool      // this node was the one to take the scheduled backups at the last TakeDoubt
+	takesBackups       bool      // this node was the one to take the scheduled backups at the last TakeRecheck
 	// newest is the directory of the newest backup that this node knows. lacking has the nodes whose master keys cannot open that
 	// backup, each with the reason.
 	newest     string
@@ -123,18 +123,18 @@ func (s *State) Forget(dir string) {
 	}
 }
 
-// TakeDoubt reports whether LastOfAll must be determined again, and resets that condition. This is so if a backup was lost since
+// TakeRecheck reports whether ClusterLast must be determined again, and resets that condition. This is so if a backup was lost since
 // the last call, or if this node has just become the one that takes the scheduled backups, for which fewer backups count. takesBackups
 // says whether it is that node, the leader of the catalog.
-func (s *State) TakeDoubt(makes bool) (doubted bool) {
+func (s *State) TakeRecheck(makes bool) (doubted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	doubted, s.clusterLastInDoubt, s.takesBackups = s.clusterLastInDoubt || makes && !s.takesBackups, false, makes
 	return doubted
 }
 
-// DropAhead forgets the last good backup if it is dated in the future. Otherwise Set would ignore all later backups.
-func (s *State) DropAhead(now time.Time) {
+// DropFutureDated forgets the last good backup if it is dated in the future. Otherwise Set would ignore all later backups.
+func (s *State) DropFutureDated(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.last.LastUnix >= now.Add(ClockTolerance).Unix() {
@@ -142,15 +142,15 @@ func (s *State) DropAhead(now time.Time) {
 	}
 }
 
-// SetOfAll records the time of the last good backup of any node of the cluster.
-func (s *State) SetOfAll(last time.Time) {
+// SetClusterLast records the time of the last good backup of any node of the cluster.
+func (s *State) SetClusterLast(last time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.clusterLast = last
 }
 
-// LastOfAll returns the time of the last good backup of any node of the cluster, as SetOfAll has recorded it.
-func (s *State) LastOfAll() time.Time {
+// ClusterLast returns the time of the last good backup of any node of the cluster, as SetClusterLast has recorded it.
+func (s *State) ClusterLast() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.clusterLast

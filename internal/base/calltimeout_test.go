@@ -33,7 +33,7 @@ func TestCallTimeout(t *testing.T) {
 		bounded, cancel := limit.Bound(context.Background())
 		defer cancel()
 		<-bounded.Done()
-		for _, err := range []error{GivenUp(bounded), limit.Ended(context.Background())} {
+		for _, err := range []error{ContextEndedError(bounded), limit.Ended(context.Background())} {
 			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "Limits.CallTimeout (1s)") {
 				t.Errorf("%v", err)
 			}

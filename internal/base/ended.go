@@ -20,13 +20,15 @@ func Ended(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", err, cause)
 }
 
-// GivenUp returns the error of a call that had no effect and whose context has ended. It wraps ErrUnavailable.
-func GivenUp(ctx context.Context) error { return fmt.Errorf("%w: %w", ErrUnavailable, Ended(ctx)) }
+// ContextEndedError returns the error of a call that had no effect and whose context has ended. It wraps ErrUnavailable.
+func ContextEndedError(ctx context.Context) error {
+	return fmt.Errorf("%w: %w", ErrUnavailable, Ended(ctx))
+}
 
-// WithEnd makes e also match the error of ctx, if ctx has ended and e is ErrUnavailable or ErrIndeterminate. It modifies and returns e.
+// WithContextError makes e also match the error of ctx, if ctx has ended and e is ErrUnavailable or ErrIndeterminate. It modifies and returns e.
 // A call that retries may report only the failure of its last attempt, but callers use errors.Is to distinguish their own deadline from
 // a fault.
-func WithEnd(ctx context.Context, e *Error) *Error {
+func WithContextError(ctx context.Context, e *Error) *Error {
 	if ended := ctx.Err(); ended != nil && !errors.Is(e.Err, ended) && (errors.Is(e.Err, ErrUnavailable) || errors.Is(e.Err, ErrIndeterminate)) {
 		e.Err = fmt.Errorf("%w (%w)", e.Err, Ended(ctx))
 	}

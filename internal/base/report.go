@@ -49,11 +49,11 @@ type ClusterEvent struct {
 	RestoreTo Version `json:"restore_to,omitempty"`
 }
 
-// OfAnotherNode is part of NodeReport.Error if a node with a different ID runs at the address.
-const OfAnotherNode = "another node answers at this address"
+// WrongNodeMessage is part of NodeReport.Error if a node with a different ID runs at the address.
+const WrongNodeMessage = "another node answers at this address"
 
-// OfAnotherCluster is part of NodeReport.Error if the node at the address has the data directory of another cluster.
-const OfAnotherCluster = "the node at this address has the directory of another cluster"
+// WrongClusterMessage is part of NodeReport.Error if the node at the address has the data directory of another cluster.
+const WrongClusterMessage = "the node at this address has the directory of another cluster"
 
 // Problem is a condition that an operator has to act on.
 type Problem struct {

@@ -47,7 +47,7 @@ func ShortRequestLimits() RequestLimits {
 	return RequestLimits{Retention: GeneratedRequestRetention, PerShard: GeneratedRequestsPerShard}
 }
 
-// The layout of an ID from MakeRequestID. The first nodeHashBytes are a hash of the node's ID, and the following bytes up to
+// The layout of an ID from NewNodeRequestID. The first nodeHashBytes are a hash of the node's ID, and the following bytes up to
 // checksumOffset are random. The last six bytes, selected by sumMask, are a checksum of the first ten, which distinguishes such
 // IDs from those of callers.
 const (
@@ -56,9 +56,9 @@ const (
 	sumMask        = 1<<(8*(16-checksumOffset)) - 1
 )
 
-// MakeRequestID returns an ID that a node assigns to a write whose caller supplied none. If the write's outcome is unknown, its error
+// NewNodeRequestID returns an ID that a node assigns to a write whose caller supplied none. If the write's outcome is unknown, its error
 // carries this ID, which the caller can pass to Outcome but cannot use for another write.
-func MakeRequestID(node string) RequestID {
+func NewNodeRequestID(node string) RequestID {
 	id := NewRequestID()
 	name := nodeSum(node)
 	copy(id[:], name[:])
@@ -68,13 +68,13 @@ func MakeRequestID(node string) RequestID {
 	return id
 }
 
-// IsMade reports whether id comes from MakeRequestID. One in 10^14 random IDs is a false positive.
-func IsMade(id RequestID) bool {
+// IsNodeRequestID reports whether id comes from NewNodeRequestID. One in 10^14 random IDs is a false positive.
+func IsNodeRequestID(id RequestID) bool {
 	return binary.BigEndian.Uint64(id[checksumOffset-2:])&sumMask == sumOf(id)
 }
 
-// MadeBy reports whether an ID from MakeRequestID may come from the given node. Two nodes can have the same hash.
-func MadeBy(id RequestID, node string) bool {
+// AssignedBy reports whether an ID from NewNodeRequestID may come from the given node. Two nodes can have the same hash.
+func AssignedBy(id RequestID, node string) bool {
 	return [nodeHashBytes]byte(id[:nodeHashBytes]) == nodeSum(node)
 }
 

@@ -22,10 +22,10 @@ type Yielder struct{ suspendedUntil atomic.Pointer[time.Time] }
 // Yield lets the runnable goroutines run once.
 func (y *Yielder) Yield() { y.yield(1) }
 
-// LetReturn gives callers that have just received their responses time to submit their next calls, so that the next batch includes
+// YieldToCallers gives callers that have just received their responses time to submit their next calls, so that the next batch includes
 // those. Otherwise the callers would split into two alternating halves, and each batch would be half as large. It yields several times,
 // because one yield is too short for callers that run on another processor.
-func (y *Yielder) LetReturn() { y.yield(3) }
+func (y *Yielder) YieldToCallers() { y.yield(3) }
 
 func (y *Yielder) yield(times int) {
 	began := time.Now()

@@ -16,7 +16,7 @@ func TestUnreadableKeyFileIsNoWrongKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Unwrap(t.Context(), KeyFile(unreadable, unreadable+".gone"), []byte{wrappedByFile, 0})
-	if !IsNoAnswer(err) || errors.Is(err, base.ErrInvalid) {
+	if !IsProviderUnavailable(err) || errors.Is(err, base.ErrInvalid) {
 		t.Errorf("%v; want an error of no answer only", err)
 	}
 }

@@ -111,8 +111,8 @@ type keyState struct {
 
 // Keys are the data keys of one directory, unwrapped.
 type Keys struct {
-	// File caches the contents of KEYS, so that the scrubber (diskio.Patrol) can repair the file.
-	File diskio.Kept
+	// File caches the contents of KEYS, so that diskio.Scrubber can repair the file.
+	File diskio.SmallFileCache
 
 	fsys   vfs.FS // the underlying file system, without encryption
 	dir    string
@@ -157,8 +157,8 @@ func Load(fsys vfs.FS, dir string, p Provider) (*Keys, error) {
 }
 
 // readKeys decodes KEYS, or its copy if KEYS is corrupt or missing.
-func readKeys(fsys vfs.FS, dir string) (record keysRecord, file diskio.Twice, err error) {
-	file, err = diskio.ReadTwice(fsys, fsys.PathJoin(dir, KeysFile), maxKeysBytes, func(buf []byte) error {
+func readKeys(fsys vfs.FS, dir string) (record keysRecord, file diskio.FileWithCopy, err error) {
+	file, err = diskio.ReadWithCopy(fsys, fsys.PathJoin(dir, KeysFile), maxKeysBytes, func(buf []byte) error {
 		_, err := decodeKeys(buf)
 		return err
 	})
@@ -343,8 +343,8 @@ type unavailableError struct{ error }
 
 func (e unavailableError) Unwrap() error { return e.error }
 
-// IsNoAnswer reports whether err comes from a provider that is unavailable. Such an error says nothing about the files.
-func IsNoAnswer(err error) bool { return errors.As(err, new(unavailableError)) }
+// IsProviderUnavailable reports whether err comes from a provider that is unavailable. Such an error says nothing about the files.
+func IsProviderUnavailable(err error) bool { return errors.As(err, new(unavailableError)) }
 
 // boundProvider is a Provider whose calls use ctx instead of the caller's context.
 type boundProvider struct {
@@ -378,7 +378,7 @@ func call(ctx context.Context, p Provider, method func(Provider, context.Context
 		out, err = method(p, limited, in)
 		return err
 	})
-	if returned, err := outside.Outlast(ctx, outside.Grace, ended); returned {
+	if returned, err := outside.WaitWithGrace(ctx, outside.Grace, ended); returned {
 		return out, err
 	}
 	return nil, fmt.Errorf("it did not return within %v after its context was done: %w", outside.Grace, ctx.Err())

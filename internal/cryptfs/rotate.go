@@ -181,7 +181,7 @@ func (k *Keys) Rotate(ctx context.Context, p Provider, before func(bytes int64) 
 			select {
 			case <-time.After(openTablesInterval):
 			case <-ctx.Done():
-				return base.GivenUp(ctx)
+				return base.ContextEndedError(ctx)
 			}
 		}
 	}
@@ -209,7 +209,7 @@ func (k *Keys) rewriteTables(ctx context.Context, report *base.Progress, before 
 	})
 	for _, f := range old {
 		if err == nil && ctx.Err() != nil {
-			err = base.GivenUp(ctx)
+			err = base.ContextEndedError(ctx)
 		}
 		if err == nil {
 			err = before(f.bytes)

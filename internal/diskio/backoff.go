@@ -41,8 +41,8 @@ func (b *CompactionBackoff) noteAbort() {
 	b.abortedAt, b.pause = time.Now(), max(backoff.Delay(b.pause, maxCompactionPause, 1), minCompactionPause)
 }
 
-// Holds reports whether compactions are paused, so that none may start.
-func (b *CompactionBackoff) Holds() bool {
+// Paused reports whether compactions are paused, so that none may start.
+func (b *CompactionBackoff) Paused() bool {
 	if b == nil {
 		return false
 	}
@@ -55,16 +55,16 @@ func (b *CompactionBackoff) Holds() bool {
 	return since < b.pause
 }
 
-// Outwait waits for the pause to end if the disk has free space again, which takes at most minCompactionPause. It reports
+// WaitForResume waits for the pause to end if the disk has free space again, which takes at most minCompactionPause. It reports
 // whether compactions may start.
-func (b *CompactionBackoff) Outwait(done <-chan struct{}) bool {
-	if b.Holds() && !b.Full() {
+func (b *CompactionBackoff) WaitForResume(done <-chan struct{}) bool {
+	if b.Paused() && !b.Full() {
 		b.mu.Lock()
 		left := minCompactionPause - time.Since(b.abortedAt)
 		b.mu.Unlock()
 		Pause(left, done, nil)
 	}
-	return !b.Holds()
+	return !b.Paused()
 }
 
 // limitWait wraps op, a compaction's disk operation that the Guard retries, so that it waits only a limited time for space. After

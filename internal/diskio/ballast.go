@@ -50,8 +50,8 @@ func (b *Ballast) path(piece int) string {
 	return b.fs.PathJoin(b.dir, strconv.Itoa(piece))
 }
 
-// GiveUp removes one piece to free its space, and reports whether it did.
-func (b *Ballast) GiveUp() bool {
+// FreePiece removes one piece to free its space, and reports whether it did.
+func (b *Ballast) FreePiece() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.held == 0 {
@@ -64,7 +64,7 @@ func (b *Ballast) GiveUp() bool {
 // Relieve calls fn, which writes small files. As long as fn fails for lack of space, Relieve frees a piece and calls it again.
 func (b *Ballast) Relieve(fn func() error) error {
 	err := fn()
-	for IsNoSpace(err) && b.GiveUp() {
+	for IsNoSpace(err) && b.FreePiece() {
 		err = fn()
 	}
 	return err

@@ -34,9 +34,9 @@ func OpenWithin[T io.Closer](ctx context.Context, open func() (T, error)) (none 
 			}
 		}
 	}()
-	if returned, r := outside.Outlast(ctx, openGrace, done); returned {
+	if returned, r := outside.WaitWithGrace(ctx, openGrace, done); returned {
 		return r.opened, r.err
 	}
 	close(abandoned)
-	return none, fmt.Errorf("%w: a disk or the key provider is not responding; the directory stays locked until it responds or the process exits", base.GivenUp(ctx))
+	return none, fmt.Errorf("%w: a disk or the key provider is not responding; the directory stays locked until it responds or the process exits", base.ContextEndedError(ctx))
 }

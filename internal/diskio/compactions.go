@@ -57,7 +57,7 @@ func (s *compactionScheduler) ended() bool {
 
 // mayBegin reports whether one more compaction may run. REQUIRES: mu is held.
 func (s *compactionScheduler) mayBegin() bool {
-	return s.running < s.db.GetAllowedWithoutPermission() && !s.backoff.Holds() && !s.hold.holds()
+	return s.running < s.db.GetAllowedWithoutPermission() && !s.backoff.Paused() && !s.hold.holds()
 }
 
 // TrySchedule implements pebble.CompactionScheduler.

@@ -18,18 +18,18 @@ import (
 
 // IsForeign reports whether a file name is one that file systems, file managers or copy tools leave in any directory, such as
 // .snapshot, .nfs0001, .DS_Store or ._000007.sst. No file of a node or of a backup has such a name.
-func IsForeign(name string) bool { return strings.HasPrefix(name, ".") || IsOfVolume(name) }
+func IsForeign(name string) bool { return strings.HasPrefix(name, ".") || IsVolumeEntry(name) }
 
-// IsOfVolume reports whether a file name is one that even an empty volume or network share may contain. It is stricter than
+// IsVolumeEntry reports whether a file name is one that even an empty volume or network share may contain. It is stricter than
 // IsForeign, because other hidden files may belong to a user.
-func IsOfVolume(name string) bool {
-	return ShowsThePast(name) || slices.Contains([]string{
+func IsVolumeEntry(name string) bool {
+	return IsSnapshotOrTrashDir(name) || slices.Contains([]string{
 		"lost+found", "System Volume Information", "Thumbs.db", "desktop.ini", "@eaDir", ".DS_Store", ".fseventsd", ".Spotlight-V100",
 	}, name)
 }
 
-// ShowsThePast reports whether name is a directory in which a file system keeps its snapshots or its recycle bin.
-func ShowsThePast(name string) bool {
+// IsSnapshotOrTrashDir reports whether name is a directory in which a file system keeps its snapshots or its recycle bin.
+func IsSnapshotOrTrashDir(name string) bool {
 	return slices.Contains([]string{".snapshot", ".snapshots", "~snapshot", "#snapshot", ".zfs", "#recycle", ".recycle", "$recycle.bin"}, strings.ToLower(name))
 }
 
@@ -64,10 +64,10 @@ func SyncDir(fsys vfs.FS, dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// SyncFound syncs directories that already exist at startup. If the previous process exited between changing a directory and
+// SyncExistingDirs syncs directories that already exist at startup. If the previous process exited between changing a directory and
 // syncing it, this process would rely on entries that a power failure could still remove. A missing directory is not an error.
 // Neither is a full disk, because a node must be able to start on one.
-func SyncFound(fsys vfs.FS, dirs ...string) error {
+func SyncExistingDirs(fsys vfs.FS, dirs ...string) error {
 	for _, dir := range dirs {
 		if err := SyncDir(fsys, dir); err != nil && !errors.Is(err, fs.ErrNotExist) && !IsNoSpace(err) {
 			return Typed("sync "+dir, err)

@@ -8,7 +8,7 @@
 //   - OS returns the operating system's file system, with additions for Windows.
 //   - DirLock locks a directory. dirs.go creates and replaces files and directories durably.
 //   - CheckLogs and Seal detect corruption that the engine would mistake for a write torn by a crash.
-//   - Patrol is the scrubber. It checks the files of a running engine, repairs logs and the small files in Kept, and reports
+//   - Scrubber checks the files of a running engine, repairs logs and the small files in SmallFileCache, and reports
 //     other faults to Findings.
 //   - Pacer throttles background work, and Syncs measures the latency of syncs.
 //   - ZeroAhead makes the syncs of small log writes cheaper.

@@ -10,7 +10,7 @@ import (
 // repairReportPeriod is how long a repair stays reported. An operator must still fix its cause, such as a job that removes old files.
 const repairReportPeriod = time.Hour
 
-// Finding describes a faulty file that the scrubber (Patrol) cannot repair. The zero Finding means that there is no fault.
+// Finding describes a faulty file that the Scrubber cannot repair. The zero Finding means that there is no fault.
 type Finding struct {
 	Path  string
 	Fault Fault
@@ -22,7 +22,7 @@ type Fault string
 // The faults of files.
 const (
 	FaultMissing    Fault = "is missing"
-	FaultCut        Fault = "is too short"
+	FaultTruncated  Fault = "is too short"
 	FaultDamaged    Fault = "is corrupt"
 	FaultUnreadable Fault = "cannot be read"
 )

@@ -112,11 +112,11 @@ func TestBallast(t *testing.T) {
 
 	b = NewBallast(mem, "", 4000) // after a restart
 	for range 16 {
-		if !b.GiveUp() {
+		if !b.FreePiece() {
 			t.Error("there is some left")
 		}
 	}
-	if b.GiveUp() {
+	if b.FreePiece() {
 		t.Error("there is none left")
 	}
 	fill(-1, 0)

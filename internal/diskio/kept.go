@@ -12,13 +12,13 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Kept caches the contents of small files that are read only at startup, such as IDENTITY, so that a running node can rewrite
+// SmallFileCache caches the contents of small files that are read only at startup, such as IDENTITY, so that a running node can rewrite
 // them if they are removed or corrupted. The zero value is empty. It is safe for concurrent use.
-type Kept struct {
+type SmallFileCache struct {
 	files sync.Map // of *keptFile, by path
 }
 
-// keptFile is a small file that has a second copy on disk (see ReplaceTwice).
+// keptFile is a small file that has a second copy on disk (see ReplaceWithCopy).
 type keptFile struct {
 	fsys      vfs.FS
 	path      string
@@ -31,28 +31,28 @@ func newKeptFile(fsys vfs.FS, path string) *keptFile {
 }
 
 // Keep remembers the contents of a file that was just read, unless the file is known already.
-func (k *Kept) Keep(fsys vfs.FS, path string, data []byte) {
+func (k *SmallFileCache) Keep(fsys vfs.FS, path string, data []byte) {
 	f := newKeptFile(fsys, path)
 	f.data.Store(new(bytes.Clone(data)))
 	k.files.LoadOrStore(path, f)
 }
 
-// Replace writes a file and its copy with ReplaceTwice, and remembers the contents.
-func (k *Kept) Replace(fsys vfs.FS, path string, data []byte) error {
+// Replace writes a file and its copy with ReplaceWithCopy, and remembers the contents.
+func (k *SmallFileCache) Replace(fsys vfs.FS, path string, data []byte) error {
 	known, _ := k.files.LoadOrStore(path, newKeptFile(fsys, path))
 	f := known.(*keptFile)
 	f.writeLock <- struct{}{}
 	defer func() { <-f.writeLock }()
 	f.data.Store(nil)
-	err := ReplaceTwice(fsys, path, data)
+	err := ReplaceWithCopy(fsys, path, data)
 	if err == nil {
 		f.data.Store(new(bytes.Clone(data)))
 	}
 	return err
 }
 
-// Mend rewrites each file that differs on disk from its remembered contents, and calls report with the result of each rewrite.
-func (k *Kept) Mend(report func(path string, err error)) {
+// Repair rewrites each file that differs on disk from its remembered contents, and calls report with the result of each rewrite.
+func (k *SmallFileCache) Repair(report func(path string, err error)) {
 	for _, value := range k.files.Range {
 		f := value.(*keptFile)
 		data := f.data.Load()
@@ -63,7 +63,7 @@ func (k *Kept) Mend(report func(path string, err error)) {
 		if f.data.Load() == data { // otherwise a concurrent Replace caused the difference
 			err := MakeDir(f.fsys, f.fsys.PathDir(f.path))
 			if err == nil {
-				err = ReplaceTwice(f.fsys, f.path, *data)
+				err = ReplaceWithCopy(f.fsys, f.path, *data)
 			}
 			report(f.path, err)
 		}

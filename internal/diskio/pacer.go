@@ -35,8 +35,8 @@ func NewPacer(multiple int) *Pacer {
 // Set changes the ratio of pause time to working time.
 func (p *Pacer) Set(multiple int) { p.multiple.Store(int64(multiple)) }
 
-// Rest sleeps after a piece of work, whose duration was took. It returns early when done is closed.
-func (p *Pacer) Rest(took time.Duration, done <-chan struct{}) {
+// Throttle sleeps after a piece of work, whose duration was took. It returns early when done is closed.
+func (p *Pacer) Throttle(took time.Duration, done <-chan struct{}) {
 	if p != nil {
 		Pause(p.reserve(took, time.Now()), done, nil)
 	}
@@ -78,7 +78,7 @@ type pace struct {
 func (c *pace) add(n int) {
 	c.took += time.Since(c.began)
 	if c.bytes += n; c.bytes >= pieceBytes {
-		c.p.Rest(c.took, c.done)
+		c.p.Throttle(c.took, c.done)
 		c.bytes, c.took = 0, 0
 	}
 }

@@ -14,7 +14,7 @@ func TestPacerRestsForAll(t *testing.T) {
 		p, began := NewPacer(3), time.Now()
 		done := make(chan struct{}, 2)
 		for range cap(done) {
-			go func() { p.Rest(10*time.Millisecond, nil); done <- struct{}{} }()
+			go func() { p.Throttle(10*time.Millisecond, nil); done <- struct{}{} }()
 		}
 		<-done
 		<-done
@@ -23,20 +23,20 @@ func TestPacerRestsForAll(t *testing.T) {
 		}
 		p.Set(1)
 		began = time.Now()
-		p.Rest(10*time.Millisecond, nil)
+		p.Throttle(10*time.Millisecond, nil)
 		if took := time.Since(began); took != 10*time.Millisecond {
 			t.Errorf("in a hurry, rested for %v", took)
 		}
 		began = time.Now()
-		p.Rest(time.Hour, nil)
+		p.Throttle(time.Hour, nil)
 		if took := time.Since(began); took != maxPause {
 			t.Errorf("rested for %v after an hour", took)
 		}
 		stop := make(chan struct{})
 		close(stop)
 		began = time.Now()
-		p.Rest(time.Hour, stop)
-		(*Pacer)(nil).Rest(time.Hour, nil)
+		p.Throttle(time.Hour, stop)
+		(*Pacer)(nil).Throttle(time.Hour, nil)
 		if took := time.Since(began); took != 0 {
 			t.Errorf("rested for %v when closed, and without a pacer", took)
 		}

@@ -23,18 +23,18 @@ const (
 	manifestBytesPerRound = 4 << 20
 )
 
-// Patrol is the scrubber of a running engine: it checks that the files on disk would be sufficient for the next start. The
+// Scrubber is the scrubber of a running engine: it checks that the files on disk would be sufficient for the next start. The
 // engine would not notice a problem, because it keeps writing to a log that was removed, reads its manifest only once, and may not
 // read a data file for years.
-type Patrol struct {
+type Scrubber struct {
 	FS       *GuardFS // the file system on which DB was opened
 	DB       *pebble.DB
-	Kept     []*Kept // the small files outside the engine, such as IDENTITY
+	Kept     []*SmallFileCache // the small files outside the engine, such as IDENTITY
 	Findings *Findings
 }
 
 // Run checks the files until ctx is canceled or the store is fenced. The engine must not be closed before Run returns.
-func (p *Patrol) Run(ctx context.Context) {
+func (p *Scrubber) Run(ctx context.Context) {
 	var loops sync.WaitGroup // separate goroutines, because a flush or the read of a large file is slow
 	defer loops.Wait()
 	loops.Go(func() { p.watchLog(ctx) })
@@ -47,7 +47,7 @@ func (p *Patrol) Run(ctx context.Context) {
 }
 
 // pause sleeps for d. It returns false if ctx is canceled or the store is fenced.
-func (p *Patrol) pause(ctx context.Context, d time.Duration) bool {
+func (p *Scrubber) pause(ctx context.Context, d time.Duration) bool {
 	if !Pause(d, ctx.Done(), p.FS.Fence.Tripped()) {
 		return false
 	}
@@ -55,24 +55,24 @@ func (p *Patrol) pause(ctx context.Context, d time.Duration) bool {
 	return !p.FS.Fence.Down()
 }
 
-func (p *Patrol) path(name string) string {
+func (p *Scrubber) path(name string) string {
 	return p.FS.PathJoin(p.FS.engine.Root, p.FS.engine.Dir, name)
 }
 
-func (p *Patrol) report(check string, found Finding) {
+func (p *Scrubber) report(check string, found Finding) {
 	if !p.FS.Fence.Down() { // a fenced store's new files exist only in memory, and would appear to be missing
 		p.Findings.set(check+" "+p.FS.engine.Root, found)
 	}
 }
 
-func (p *Patrol) noteRepair(path string) {
+func (p *Scrubber) noteRepair(path string) {
 	p.FS.engine.Log.Logger.Warn("rewrote a missing or corrupt file from memory", "path", path)
 	p.Findings.noteRepair(path)
 }
 
 // watchLog records the growing log in the seal. If the log is missing or corrupt, it flushes the memtables, which still hold all
 // of the log's writes. The flush also starts a new log.
-func (p *Patrol) watchLog(ctx context.Context) {
+func (p *Scrubber) watchLog(ctx context.Context) {
 	var sealed sealRecord
 	for read := time.Now(); p.FS.Seal.coversLogs && p.pause(ctx, sealInterval); {
 		_, log := p.FS.Seal.latest()
@@ -89,7 +89,7 @@ func (p *Patrol) watchLog(ctx context.Context) {
 	}
 }
 
-func (p *Patrol) flush(ctx context.Context) (err error) {
+func (p *Scrubber) flush(ctx context.Context) (err error) {
 	defer RecoverPanic(p.FS.engine.Log.Logger, "flush", &err)
 	done, err := p.DB.AsyncFlush()
 	if err != nil {
@@ -104,18 +104,18 @@ func (p *Patrol) flush(ctx context.Context) (err error) {
 }
 
 // checkSize returns a finding if the file is missing or shorter than size.
-func (p *Patrol) checkSize(name string, size uint64) Finding {
+func (p *Scrubber) checkSize(name string, size uint64) Finding {
 	switch info, err := p.FS.FS.Stat(p.path(name)); {
 	case errors.Is(err, fs.ErrNotExist):
 		return Finding{p.path(name), FaultMissing}
 	case err == nil && uint64(info.Size()) < size:
-		return Finding{p.path(name), FaultCut}
+		return Finding{p.path(name), FaultTruncated}
 	}
 	return Finding{}
 }
 
 // checkContents compares a file with its record in the seal.
-func (p *Patrol) checkContents(name string, r sealRecord) Finding {
+func (p *Scrubber) checkContents(name string, r sealRecord) Finding {
 	return findingOf(p.path(name), r.check(p.FS.FS, p.path(name)))
 }
 
@@ -132,7 +132,7 @@ func findingOf(path string, err error) Finding {
 }
 
 // checkManifest compares the manifest with the seal. It reads a large manifest only in some rounds.
-func (p *Patrol) checkManifest(round uint64) {
+func (p *Scrubber) checkManifest(round uint64) {
 	manifest, _ := p.FS.Seal.latest()
 	name := manifestName(manifest.file)
 	found := p.checkSize(name, manifest.size)
@@ -149,7 +149,7 @@ func (p *Patrol) checkManifest(round uint64) {
 
 // checkMarkersExist returns a finding if one of the engine's markers is missing. It lists the directory twice, because a single
 // listing can miss a marker that is being replaced.
-func (p *Patrol) checkMarkersExist() Finding {
+func (p *Scrubber) checkMarkersExist() Finding {
 	for _, marker := range []string{MarkerPrefix + "manifest.", MarkerPrefix + "format-version."} {
 		lacks := func() bool {
 			names, err := p.FS.FS.List(p.path(""))
@@ -163,7 +163,7 @@ func (p *Patrol) checkMarkersExist() Finding {
 }
 
 // checkTableSizes returns a finding for a data file that is missing or truncated, and that the engine still uses after the check.
-func (p *Patrol) checkTableSizes() Finding {
+func (p *Scrubber) checkTableSizes() Finding {
 	for _, table := range Tables(p.DB) {
 		if table.Partial {
 			table.Bytes = 1
@@ -176,15 +176,15 @@ func (p *Patrol) checkTableSizes() Finding {
 }
 
 // needs reports whether the engine still uses a table.
-func (p *Patrol) needs(table Table) bool {
+func (p *Scrubber) needs(table Table) bool {
 	return slices.ContainsFunc(Tables(p.DB), func(t Table) bool { return t.Name == table.Name })
 }
 
 // repairSmallFiles rewrites the files in p.Kept that are missing or corrupt.
-func (p *Patrol) repairSmallFiles() {
+func (p *Scrubber) repairSmallFiles() {
 	var found Finding
 	for _, kept := range p.Kept {
-		kept.Mend(func(path string, err error) {
+		kept.Repair(func(path string, err error) {
 			if err != nil {
 				found = Finding{path, Fault(fmt.Sprintf("is lost and cannot be rewritten (%v)", err))}
 				return

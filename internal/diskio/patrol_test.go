@@ -25,7 +25,7 @@ func mustWork(t testing.TB, errs ...error) {
 }
 
 // newPatrol makes an engine in /store/engine that often begins a new manifest, and keeps each flush as a data file.
-func newPatrol(t testing.TB, disk vfs.FS) *Patrol {
+func newPatrol(t testing.TB, disk vfs.FS) *Scrubber {
 	g := NewGuardFS(disk, GuardConfig{Fence: NewFence()})
 	mustWork(t, MakeDir(disk, "/store"))
 	db, err := g.OpenEngine(EngineConfig{
@@ -35,10 +35,10 @@ func newPatrol(t testing.TB, disk vfs.FS) *Patrol {
 	})
 	mustWork(t, err)
 	t.Cleanup(func() { mustWork(t, db.Close(), g.Seal.Close()) })
-	return &Patrol{FS: g, DB: db, Findings: new(Findings)}
+	return &Scrubber{FS: g, DB: db, Findings: new(Findings)}
 }
 
-func (p *Patrol) addTable(t testing.TB, key int) {
+func (p *Scrubber) addTable(t testing.TB, key int) {
 	mustWork(t, p.DB.Set([]byte{byte(key)}, []byte("value"), pebble.Sync), p.DB.Flush())
 }
 
@@ -120,13 +120,13 @@ func TestScrubGetsToEachFile(t *testing.T) {
 
 // A file that is being replaced is no damage, and never gets its former contents back.
 func TestKeptBesideWrites(t *testing.T) {
-	disk, kept := vfs.NewMem(), new(Kept)
+	disk, kept := vfs.NewMem(), new(SmallFileCache)
 	ctx, cancel := context.WithCancel(t.Context())
 	var patrol sync.WaitGroup
 	defer func() { cancel(); patrol.Wait() }()
 	patrol.Go(func() {
 		for ctx.Err() == nil {
-			kept.Mend(func(path string, err error) { t.Errorf("%s was written anew: %v", path, err) })
+			kept.Repair(func(path string, err error) { t.Errorf("%s was written anew: %v", path, err) })
 		}
 	})
 	for i := range 2000 {

@@ -41,7 +41,7 @@ func Tables(db *pebble.DB) (tables []Table) {
 }
 
 // scrub reads all data files once per round. The order is random, so that a node that restarts often still covers all files.
-func (p *Patrol) scrub(ctx context.Context) {
+func (p *Scrubber) scrub(ctx context.Context) {
 	for p.pause(ctx, patrolInterval) {
 		tables := Tables(p.DB)
 		rand.Shuffle(len(tables), func(i, j int) { tables[i], tables[j] = tables[j], tables[i] })
@@ -55,7 +55,7 @@ func (p *Patrol) scrub(ctx context.Context) {
 }
 
 // scrubTable verifies a data file. It reports a faulty file, and rereads it until it is intact or the engine stops using it.
-func (p *Patrol) scrubTable(ctx context.Context, table Table) {
+func (p *Scrubber) scrubTable(ctx context.Context, table Table) {
 	for p.needs(table) {
 		found := findingOf(p.path(table.Name), p.FS.CheckTable(ctx, table.Name, scrubBytesPerSecond))
 		if ctx.Err() != nil {

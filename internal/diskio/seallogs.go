@@ -14,7 +14,7 @@ import (
 
 // The engine replays whatever logs it finds, and would not notice that one was removed or truncated. So the seal has a second
 // ring, with one slot for each of the latest logs. No write waits for these slots to be synced. A slot is written immediately after
-// the first sync of its log and when the log is closed, and periodically by the scrubber (Patrol) in between. A record was true
+// the first sync of its log and when the log is closed, and periodically by the Scrubber in between. A record was true
 // when it was written, so a lost or outdated record never causes a false alarm.
 
 func logName(number uint64) string { return fmt.Sprintf("%06d.log", number) }

@@ -77,8 +77,8 @@ func (p *TablePace) SetSlack(slack float64) {
 	p.compactions.slack.Store(math.Float64bits(min(max(slack, 0), 1)))
 }
 
-// CompactionRestedWithin reports whether a compaction has paused within the last d.
-func (p *TablePace) CompactionRestedWithin(d time.Duration) bool {
+// CompactionPausedWithin reports whether a compaction has paused within the last d.
+func (p *TablePace) CompactionPausedWithin(d time.Duration) bool {
 	j := &p.compactions
 	j.mu.Lock()
 	defer j.mu.Unlock()

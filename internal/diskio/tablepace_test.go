@@ -82,7 +82,7 @@ func TestTablePace(t *testing.T) {
 				t.Errorf("%s: %.2f times as long, want %v", c.name, got, c.want)
 			}
 			rested := c.category == compactionCategory && c.want > 1
-			if got := e.Pace.CompactionRestedWithin(time.Second); got != rested {
+			if got := e.Pace.CompactionPausedWithin(time.Second); got != rested {
 				t.Errorf("%s: a compaction has rested: %v", c.name, got)
 			}
 		})

@@ -53,7 +53,7 @@ func TestReadTwice(t *testing.T) {
 				}
 			}
 		}
-		got, err := ReadTwice(mem, "F", 100, check)
+		got, err := ReadWithCopy(mem, "F", 100, check)
 		if !errors.Is(err, c.err) || string(got.Data) != c.want || got.Same() != c.same {
 			t.Errorf("%q and %q: %q, same %v, %v", c.file, c.other, got.Data, got.Same(), err)
 		}
@@ -63,7 +63,7 @@ func TestReadTwice(t *testing.T) {
 // A lack of descriptors is not taken for a damaged or a missing file, and does not make a check pass.
 func TestLackOfDescriptorsIsNoDamage(t *testing.T) {
 	mem := vfs.NewMem()
-	if err := errors.Join(ReplaceTwice(mem, "/F", []byte("sound")), mem.MkdirAll("/data", 0o700)); err != nil {
+	if err := errors.Join(ReplaceWithCopy(mem, "/F", []byte("sound")), mem.MkdirAll("/data", 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	lacking := func(path string) vfs.FS {
@@ -75,11 +75,11 @@ func TestLackOfDescriptorsIsNoDamage(t *testing.T) {
 		}))
 	}
 	sound := func([]byte) error { return nil }
-	_, ofFile := ReadTwice(lacking("/F"), "/F", 10, sound)
+	_, ofFile := ReadWithCopy(lacking("/F"), "/F", 10, sound)
 	if err := mem.Remove("/F"); err != nil {
 		t.Fatal(err)
 	}
-	_, ofCopy := ReadTwice(lacking("/F"+CopySuffix), "/F", 10, sound)
+	_, ofCopy := ReadWithCopy(lacking("/F"+CopySuffix), "/F", 10, sound)
 	for what, err := range map[string]error{
 		"file": ofFile, "copy": ofCopy, "logs": CheckLogs(lacking("/data"), "/", "/data"), "seal": CheckSeal(lacking("/data"), "/", "/data"),
 	} {

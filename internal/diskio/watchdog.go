@@ -17,14 +17,14 @@ const (
 	slowRead = 100 * time.Millisecond
 	// lostLimit is the age from which a hanging operation is given up as lost. A disk that is merely busy responds sooner.
 	lostLimit = time.Minute
-	// minWorkWait is the minimum time that UnlessLost waits, because its work may not depend on the hanging operation.
+	// minWorkWait is the minimum time that RunUnlessDiskHangs waits, because its work may not depend on the hanging operation.
 	minWorkWait = 5 * time.Second
-	// maxCheckGap limits how much one call of Look adds to an age, so that a paused process does not look like a hanging disk.
+	// maxCheckGap limits how much one call of Check adds to an age, so that a paused process does not look like a hanging disk.
 	maxCheckGap = 1500 * time.Millisecond
 )
 
 // Watchdog detects disk operations that hang. A single one can stop a replica, even while all other operations succeed. The
-// zero Watchdog is ready for use. It has no goroutine of its own, so its owner must call Look at least once a second.
+// zero Watchdog is ready for use. It has no goroutine of its own, so its owner must call Check at least once a second.
 type Watchdog struct {
 	reads, others pending
 	slowReads     atomic.Int64 // a time.Duration; see SlowReads
@@ -51,8 +51,8 @@ func (h Hang) String() string {
 	return fmt.Sprintf("the disk is not responding: %s has been blocked for %v", kind, h.Age.Round(time.Second))
 }
 
-// Look checks the running operations, and returns one that hangs, if there is one. A nil Watchdog finds none.
-func (w *Watchdog) Look() (_ Hang, found bool) {
+// Check checks the running operations, and returns one that hangs, if there is one. A nil Watchdog finds none.
+func (w *Watchdog) Check() (_ Hang, found bool) {
 	if w == nil {
 		return Hang{}, false
 	}
@@ -80,9 +80,9 @@ func (w *Watchdog) endRead(g *generation, began time.Time) {
 	}
 }
 
-// UnlessLost runs work and returns its result. If a disk operation hangs for lostLimit, it returns an error that wraps
+// RunUnlessDiskHangs runs work and returns its result. If a disk operation hangs for lostLimit, it returns an error that wraps
 // base.ErrUnavailable instead. work then continues in the background, because a system call cannot be interrupted.
-func (w *Watchdog) UnlessLost(work func() error) error {
+func (w *Watchdog) RunUnlessDiskHangs(work func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- work() }()
 	for began := time.Now(); ; {
@@ -91,7 +91,7 @@ func (w *Watchdog) UnlessLost(work func() error) error {
 			return err
 		case <-time.After(time.Second):
 		}
-		if hang, _ := w.Look(); hang.Lost() && time.Since(began) >= minWorkWait {
+		if hang, _ := w.Check(); hang.Lost() && time.Since(began) >= minWorkWait {
 			return fmt.Errorf("%w: %v; the directory stays locked until the disk responds or the process exits", base.ErrUnavailable, hang)
 		}
 	}

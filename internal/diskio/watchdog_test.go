@@ -14,7 +14,7 @@ import (
 // lookFor looks once a second, and returns the first hang.
 func lookFor(w *Watchdog, d time.Duration) Hang {
 	for began := time.Now(); time.Since(began) < d; time.Sleep(time.Second) {
-		if hang, found := w.Look(); found {
+		if hang, found := w.Check(); found {
 			return hang
 		}
 	}
@@ -53,9 +53,9 @@ func TestWatchdogIgnoresAPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w Watchdog
 		defer w.reads.begin().end()
-		w.Look()
+		w.Check()
 		time.Sleep(time.Hour)
-		if hang, found := w.Look(); found {
+		if hang, found := w.Check(); found {
 			t.Error(hang)
 		}
 	})

@@ -53,7 +53,7 @@ func (t *Table[T]) checkFunctions(tx *Tx, b *binding[T], version base.Version) e
 		select {
 		case state.gate <- struct{}{}:
 		case <-ctx.Done():
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 		defer func() { <-state.gate }()
 		unchecked, err = knownVerdicts(state, version, indexes) // another call may have made the check meanwhile

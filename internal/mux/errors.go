@@ -36,7 +36,7 @@ var (
 	// ErrNotServed means that the peer does not serve this kind of connection, possibly because it is still starting.
 	ErrNotServed = errors.New("the peer does not serve connections of this kind")
 	// ErrOtherNode means that the peer is not the node that the Target specifies.
-	ErrOtherNode = errors.New(base.OfAnotherNode)
+	ErrOtherNode = errors.New(base.WrongNodeMessage)
 	// ErrBusy means that the limit on connections or handshakes was reached.
 	ErrBusy = errors.New("too many connections")
 	// ErrStalled means that TCP connected, but the handshake did not finish in time. The peer's process may be frozen.

@@ -145,7 +145,7 @@ func (n *Node) health(ctx context.Context) base.Health {
 	} else if waits := time.Duration(n.diskWaits.Load()); waits >= diskHangThreshold {
 		h.Writes = false
 		h.Problems = append(h.Problems, fmt.Sprintf("the disk has not responded for %v", waits.Round(time.Second)))
-	} else if hang, hangs := n.store.Watchdog().Look(); hang.Lost() || hangs && n.host.Withdrawn.Load() {
+	} else if hang, hangs := n.store.Watchdog().Check(); hang.Lost() || hangs && n.host.Withdrawn.Load() {
 		h.Writes = false // the alert, added below, gives the reason
 	}
 	if n.audit != nil && n.cfg.Audit.Strict && n.audit.Err() != nil { // the alert, added below, gives the reason
@@ -195,7 +195,7 @@ func (n *Node) askShards(caller context.Context, h *base.Health) {
 			effect = "this node has no replicas to serve them from"
 		}
 		why := "have no leader reachable from this node; " + effect
-		if cutOff := n.host.CutOffFor(); cutOff > 0 {
+		if cutOff := n.host.PartitionedFor(); cutOff > 0 {
 			why = fmt.Sprintf("have not responded to this node for %v; %s", cutOff.Round(time.Second), effect)
 		} else if caller.Err() != nil {
 			why = "did not respond before the caller's deadline"

@@ -134,7 +134,7 @@ func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
 			alert = "no node is archiving; the cluster leader does that, so it needs a quorum and the same --archive (Options.Archive) as this node"
 		}
 		if alert == "" {
-			alert = cmp.Or(n.archiveBacklog(status.Version).Message(status), n.site.Unchecked())
+			alert = cmp.Or(n.archiveBacklog(status.Version).Message(status), n.site.ClaimCheckAlert())
 		}
 		n.alert(alertArchive, alert, alert != "")
 		n.alert(alertArchivePruning, "the archive keeps growing because old objects cannot be deleted: "+status.PruneError, status.PruneError != "")
@@ -220,7 +220,7 @@ func (s archiveSource) Leads() bool { return s.n.hasArchiveDuty() && s.n.site.Ar
 
 // hasArchiveDuty reports whether this node archives on a primary, or replays on a standby.
 func (n *Node) hasArchiveDuty() bool {
-	return n.member == nil || n.member.archiveDuty.FallsTo(n.id, n.member.cluster.LeadsCatalog())
+	return n.member == nil || n.member.archiveDuty.IsHeldBy(n.id, n.member.cluster.LeadsCatalog())
 }
 
 // Now implements archiver.Source.

@@ -49,7 +49,7 @@ type archiveAnswer struct {
 func (n *Node) answerArchive(ctx context.Context, r archiveRequest) archiveAnswer {
 	n.site.NoteSuspension(r.Suspension)
 	if r.Look {
-		n.site.Look(ctx)
+		n.site.PollState(ctx)
 	}
 	a := n.archiver.Load()
 	if a == nil {
@@ -147,7 +147,7 @@ func (n *Node) awaitBase(ctx context.Context) (none base.ArchiveStatus, _ error)
 			err = fmt.Errorf("%w: the base backup is not complete: %s", base.ErrUnavailable, cmp.Or(status.LastError, "no node is archiving"))
 		}
 		if err == nil && !backoff.Sleep(ctx, basePollInterval) {
-			err = base.GivenUp(ctx)
+			err = base.ContextEndedError(ctx)
 		}
 		if err != nil { // the archiving node keeps trying
 			return none, &base.Error{Outcome: base.OutcomeUnknown, Err: err}
@@ -187,7 +187,7 @@ func (s archiveSource) AllowPlaintext(ctx context.Context) error {
 
 // archiverStalled reports whether this node should archive but cannot.
 func (n *Node) archiverStalled(a *archiver.Archiver) bool {
-	return a.Stalled(n.site.StoredMaxLag(), n.site.Unlisted())
+	return a.Stalled(n.site.StoredMaxLag(), n.site.TimeSinceListing())
 }
 
 // dutyMembers implements archiver.Members.

@@ -24,10 +24,10 @@ func (n *Node) manageBackup(ctx context.Context, c call, ready func(context.Cont
 	return n.manage(ctx, c, -1, ready, func() error {
 		ended := make(chan error, 1)
 		go func() { ended <- fn() }()
-		if returned, err := outside.Outlast(ctx, backupGrace, ended); returned {
+		if returned, err := outside.WaitWithGrace(ctx, backupGrace, ended); returned {
 			return err
 		}
-		return &base.Error{Outcome: base.OutcomeUnknown, Err: fmt.Errorf("%w: an operation on %s is blocked; check its disk", base.GivenUp(ctx), c.about)}
+		return &base.Error{Outcome: base.OutcomeUnknown, Err: fmt.Errorf("%w: an operation on %s is blocked; check its disk", base.ContextEndedError(ctx), c.about)}
 	})
 }
 
@@ -117,7 +117,7 @@ func (n *Node) lend(ctx context.Context, from storage.Source, release func()) (s
 		if n.life.Down() {
 			return n.life.refusal()
 		}
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	})
 	return from, func() { done(); cancel() }
 }

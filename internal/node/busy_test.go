@@ -167,7 +167,7 @@ func TestAlertOfSlowCopies(t *testing.T) {
 	watch := alerting.New(first.cfg.Alerts, first.metrics, now)
 	look := func() bool {
 		now = now.Add(10 * time.Second)
-		watch.Look(now, first.sample(1, seen))
+		watch.Evaluate(now, first.sample(1, seen))
 		return first.alerted("copies_slow")
 	}
 	began := time.Now()

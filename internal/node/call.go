@@ -70,7 +70,7 @@ func (n *Node) manage(ctx context.Context, c call, shard int, ready func(context
 		err = fn()
 	}
 	if err != nil {
-		err = base.WithEnd(ctx, n.fail(op, base.Key{}, shard, err))
+		err = base.WithContextError(ctx, n.fail(op, base.Key{}, shard, err))
 	}
 	n.noteCall(&c, err)
 	return n.done(ctx, &c, err)

@@ -35,7 +35,7 @@ func (n *Node) count(ctx context.Context, r base.Range, ro base.ReadOptions) (in
 		err = guard.MayScan(r) // the permission may have expired or been revoked during a long count
 	}
 	if err != nil {
-		return 0, base.WithEnd(ctx, n.fail("count", base.Key{}, -1, err))
+		return 0, base.WithContextError(ctx, n.fail("count", base.Key{}, -1, err))
 	}
 	return count, nil
 }

@@ -69,5 +69,5 @@ func TxError(ctx context.Context, op string, key base.Key, err error) error {
 	if !key.IsZero() {
 		named.Key = key
 	}
-	return base.WithEnd(ctx, &named)
+	return base.WithContextError(ctx, &named)
 }

@@ -289,7 +289,7 @@ const leaveTimeout = 12 * time.Second
 func (n *Node) Close() error {
 	return n.life.close(func() error {
 		defer n.awaitCallbacks()
-		if err := n.store.Watchdog().UnlessLost(n.shut); err != nil {
+		if err := n.store.Watchdog().RunUnlessDiskHangs(n.shut); err != nil {
 			return n.fail("close", base.Key{}, -1, err)
 		}
 		return nil
@@ -371,7 +371,7 @@ func (n *Node) Ready(ctx context.Context) error {
 		err = n.life.refusal()
 	}
 	if err != nil {
-		return base.WithEnd(ctx, n.fail("ready", base.Key{}, -1, err))
+		return base.WithContextError(ctx, n.fail("ready", base.Key{}, -1, err))
 	}
 	return nil
 }
@@ -427,7 +427,7 @@ func checkContext(ctx context.Context) error {
 		return fmt.Errorf("%w: the context is nil; pass context.Background() instead", base.ErrInvalid)
 	}
 	if ctx.Err() != nil {
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	return nil
 }

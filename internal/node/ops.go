@@ -42,7 +42,7 @@ func (n *Node) get(ctx context.Context, key base.Key, ro base.ReadOptions) (base
 	id := n.shardOf(key)
 	if ro.Mark != nil {
 		if err := n.host.Mark(ctx, ro.Mark); err != nil {
-			return base.Item{Key: key}, base.WithEnd(ctx, n.fail("get", key, int(id), err))
+			return base.Item{Key: key}, base.WithContextError(ctx, n.fail("get", key, int(id), err))
 		}
 		ro.Mark = nil
 	}
@@ -56,7 +56,7 @@ func (n *Node) get(ctx context.Context, key base.Key, ro base.ReadOptions) (base
 		err = base.ErrNotFound
 	}
 	if err != nil {
-		return item, base.WithEnd(ctx, n.fail("get", key, int(id), err))
+		return item, base.WithContextError(ctx, n.fail("get", key, int(id), err))
 	}
 	return item, nil
 }
@@ -85,7 +85,7 @@ func (n *Node) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOption
 		err = n.confirmRead(ctx, n.host.AllShards)
 	}
 	if err != nil {
-		return nil, base.WithEnd(ctx, n.fail("multiget", base.Key{}, -1, err))
+		return nil, base.WithContextError(ctx, n.fail("multiget", base.Key{}, -1, err))
 	}
 	for i := range items {
 		n.metrics.TouchKey(keys[i], metrics.Read, len(items[i].Value))
@@ -129,7 +129,7 @@ func (n *Node) scan(ctx context.Context, op metrics.Op, r base.Range, ro base.Re
 				err = guard.stillMayScan() // the permission may expire or be revoked during a long scan
 			}
 			if err != nil {
-				failed = base.WithEnd(ctx, n.fail(op.String(), base.Key{}, -1, err))
+				failed = base.WithContextError(ctx, n.fail(op.String(), base.Key{}, -1, err))
 				yield(base.Item{}, failed)
 				return
 			}
@@ -274,7 +274,7 @@ func (n *Node) writeEach(ctx context.Context, ws []base.Write, to base.TxOptions
 func (n *Node) failEach(ctx context.Context, results []base.Result) {
 	for i := range results {
 		if r := &results[i]; r.Err != nil {
-			r.Err = base.WithEnd(ctx, n.fail("multiput", r.Key, int(n.shardOf(r.Key)), r.Err))
+			r.Err = base.WithContextError(ctx, n.fail("multiput", r.Key, int(n.shardOf(r.Key)), r.Err))
 		}
 	}
 }
@@ -347,7 +347,7 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 	}
 	counted, c.keys = nil, last.keys
 	if _, own := err.(*callerError); own || err == nil && version == 0 && to.RequestID.IsZero() { // nothing was committed, so the reads still need confirming
-		err = cmp.Or(n.confirmRead(ctx, n.host.AllShards), n.site.ConfirmWhole(split), err)
+		err = cmp.Or(n.confirmRead(ctx, n.host.AllShards), n.site.ConfirmNoSplit(split), err)
 	}
 	if own, ok := err.(*callerError); ok {
 		counted = fmt.Errorf("%w: %w", metrics.ErrAborted, own.error)
@@ -444,7 +444,7 @@ func (n *Node) Outcome(ctx context.Context, id base.RequestID) (outcome base.Out
 		err = n.confirmData(ctx, err)
 	}
 	if err != nil {
-		e := base.WithEnd(ctx, n.fail("outcome", base.Key{}, -1, err))
+		e := base.WithContextError(ctx, n.fail("outcome", base.Key{}, -1, err))
 		e.RequestID = id
 		return base.OutcomeUnknown, 0, e
 	}

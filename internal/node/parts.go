@@ -32,8 +32,8 @@ func (n *Node) parts() metrics.Parts {
 		Nodes:   map[string]int{"active": 1, "joining": 0, "draining": 0, "failed": 0},
 		Repairs: map[string]int64{"made": 0, "refused": 0, "failed": 0},
 	}
-	if end := n.credentials.End(n.cfg.Clock()); end != nil {
-		p.CertEnd = *end
+	if end := n.credentials.Expiry(n.cfg.Clock()); end != nil {
+		p.CertExpiry = *end
 	}
 	n.measure(&p)
 	watches := n.host.WatchStats()
@@ -48,7 +48,7 @@ func (n *Node) parts() metrics.Parts {
 		return p
 	}
 	in := n.member.cluster.Instruments()
-	p.Nodes, p.Thin = in.Nodes, in.UnderReplicated
+	p.Nodes, p.UnderReplicated = in.Nodes, in.UnderReplicated
 	p.ZoneDependent = in.ZoneDependent
 	p.WithoutReplicas = in.WithoutReplicas
 	p.Transient, p.NoReplicas = n.cfg.Cluster.Transient, n.cfg.Cluster.NoReplicas

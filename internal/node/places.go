@@ -81,7 +81,7 @@ func backupPlace(data, dir string) error {
 	if err := checkBackupsOutside(data, dir); err != nil {
 		return err
 	}
-	err := backups.CheckPlace(dir)
+	err := backups.CheckRoot(dir)
 	if !errors.Is(err, base.ErrInvalid) {
 		return nil
 	}

@@ -47,7 +47,7 @@ func preflight(ctx context.Context, cfg Config, calls *outside.Group) []base.Obs
 		p.obstacles = append(p.obstacles, base.Obstacle{Option: "Dir", Err: err, Certain: errors.Is(err, base.ErrInvalid)})
 	}
 	if cfg.Cluster == nil {
-		p.note("Cluster.Addr", dir.CheckAlone())
+		p.note("Cluster.Addr", dir.CheckStandalone())
 	} else {
 		p.checkCertificate(cfg.Cluster, cmp.Or(dir.Identity.NodeID, cfg.NodeID))
 	}

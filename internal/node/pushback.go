@@ -28,7 +28,7 @@ type pushback struct {
 // holdBack returns the error of a write, after delaying it if it is an overload error. See pushback.
 func (n *Node) holdBack(ctx context.Context, err error) error {
 	if e, ok := err.(*base.Error); ok { //nolint:errorlint // fail returns it unwrapped
-		n.refusals.hold(ctx, n.life.Tripped(), base.WithEnd(ctx, e))
+		n.refusals.hold(ctx, n.life.Tripped(), base.WithContextError(ctx, e))
 	}
 	return err
 }

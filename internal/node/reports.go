@@ -140,7 +140,7 @@ func (n *Node) answerReport(ctx context.Context, text []byte) ([]byte, error) {
 		tests.Go(func() { a.Evidence.CannotRestart = n.whyNoRestart(ctx) })
 	}
 	a.NodeReport = core.report(ctx, q)
-	a.Evidence.CutOffFor = n.host.CutOffFor()
+	a.Evidence.CutOffFor = n.host.PartitionedFor()
 	tests.Wait()
 	return json.Marshal(a)
 }
@@ -173,7 +173,7 @@ func (n *Node) report(ctx context.Context, q question) base.NodeReport {
 		r.Repairs = n.member.cluster.RepairSteps()
 		r.RegroupWaits, r.RegroupWaitsFor = n.member.cluster.RegroupWaits()
 		r.Applied = n.host.Applied()
-		r.CertificateEnds = n.credentials.End(n.cfg.Clock())
+		r.CertificateEnds = n.credentials.Expiry(n.cfg.Clock())
 	}
 	return r
 }

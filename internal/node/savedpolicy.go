@@ -99,7 +99,7 @@ func (n *Node) recordPolicy(ctx context.Context, known savedPolicy) (savedPolicy
 	case n.recording <- struct{}{}:
 		defer func() { <-n.recording }()
 	case <-ctx.Done():
-		return known, base.GivenUp(ctx)
+		return known, base.ContextEndedError(ctx)
 	}
 	p, err := n.policyToSave(ctx, true)
 	if err != nil || slices.Equal(p.roles, known.roles) && slices.Equal(p.eviction, known.eviction) {

@@ -177,7 +177,7 @@ func (s *session) grant() (*access.Grant, error) {
 		if s.token == nil {
 			at.grant = policy.Grant(s.principal.Roles)
 		} else {
-			at.grant, at.expires = policy.Holder(s.token)
+			at.grant, at.expires = policy.GrantOfToken(s.token)
 		}
 		s.last.Store(at)
 	}
@@ -322,7 +322,7 @@ func (n *Node) mayEnter(need access.Access) error {
 		return nil
 	}
 	g, err := n.who.grant()
-	if err == nil && !g.Somewhere(need) {
+	if err == nil && !g.AllowsOnAnyKey(need) {
 		err = missing(need)
 	}
 	return err
@@ -385,7 +385,7 @@ func (n *Node) mayManage(op string) error {
 		return err
 	case g.Denies(narrow): // MayOperate includes these permissions, but an explicit denial overrides it
 		return missing(narrow)
-	case !g.Overall(need):
+	case !g.AllowsCacheWide(need):
 		return missing(need)
 	}
 	return nil

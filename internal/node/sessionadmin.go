@@ -23,7 +23,7 @@ func (n *Node) AddRules(ctx context.Context, r access.Role) error {
 	whole := r
 	c := call{name: "putrole", about: r.Name, grants: func() string { return n.grants(whole.Rules) }}
 	return n.managePolicy(ctx, c, func(p *access.Policy) ([]base.Write, error) {
-		whole = p.WithPresentRules(r)
+		whole = p.MergeWithExisting(r)
 		return p.PutRole(whole)
 	})
 }

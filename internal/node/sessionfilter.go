@@ -38,7 +38,7 @@ func (n *Node) scanVisible(ctx context.Context, r base.Range, ro base.ReadOption
 	}
 	ended := func() error {
 		if ctx.Err() != nil {
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 		return n.store.Usable()
 	}

@@ -267,7 +267,7 @@ func (n *Node) updateSiteAlerts() {
 	n.alert(alertStandbyUnready, alerts.Unready, alerts.Unready != "")
 	n.alert(alertLostWrites, alerts.LostWrites, alerts.LostWrites != "")
 	n.alert(alertMaxLagNear, alerts.LagNear, alerts.LagNear != "")
-	n.alert(alertMaxLagVoid, alerts.LagVoid, alerts.LagVoid != "")
+	n.alert(alertMaxLagVoid, alerts.LagUnenforced, alerts.LagUnenforced != "")
 }
 
 // recheckStandby reruns the checks that the standby could take over, so that a diagnosis is current. If the object store hangs, it

@@ -150,7 +150,7 @@ func (s *session) MayOperate() error {
 		return nil
 	}
 	g, err := s.grant()
-	if err == nil && !g.Overall(access.MayOperate) {
+	if err == nil && !g.AllowsCacheWide(access.MayOperate) {
 		err = fmt.Errorf("%w, because this would remove or change an index", missing(access.MayOperate))
 	}
 	return err

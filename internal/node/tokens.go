@@ -65,7 +65,7 @@ func (n *Node) checkTokenExpiry(now time.Time) {
 		if !ok {
 			continue
 		}
-		if minute-found.(*tokenUse).last.Load() > inUseMinutes || !expiresSoon(&t, policy.Grant(t.Roles).Overall(access.MayRenew), policy.Life(&t), now) {
+		if minute-found.(*tokenUse).last.Load() > inUseMinutes || !expiresSoon(&t, policy.Grant(t.Roles).AllowsCacheWide(access.MayRenew), policy.Lifetime(&t), now) {
 			continue
 		}
 		expiring = append(expiring, fmt.Sprintf("%s of %q at %s", t.ID, t.Subject, t.Expires.UTC().Format(time.RFC3339)))

@@ -49,12 +49,12 @@ func (n *Node) watch(ctx context.Context) {
 	limits, seen := alerting.New(n.cfg.Alerts, n.metrics, time.Now()), &clusterTracker{}
 	var saver sync.WaitGroup // the event log is saved in its own goroutine, so that a hanging disk does not stop this loop
 	defer saver.Wait()
-	saver.Go(func() { n.journal.Keep(ctx) })
+	saver.Go(func() { n.journal.Run(ctx) })
 	var certificateErr error
 	var exhausted time.Time
 	for round := 0; ; round++ {
 		if round%roundsPerMinute == 0 {
-			certificateErr = n.certificate.Look(certificateErr)
+			certificateErr = n.certificate.Check(certificateErr)
 			n.backupKeys.UpdateAlert()
 			if n.member != nil {
 				n.member.peers.ForgetGone(n.member.cluster.Participants())
@@ -72,7 +72,7 @@ func (n *Node) watch(ctx context.Context) {
 		n.updateAlerts()
 		n.checkRequestSpace(round%roundsPerMinute == 0)
 		n.startTableWork(ctx, round > 0 && round%roundsPerMinute == 0)
-		limits.Look(time.Now(), n.sample(round, seen))
+		limits.Evaluate(time.Now(), n.sample(round, seen))
 		select {
 		case <-ctx.Done():
 			n.checkFenced() // the application may close a failed node before the next case is selected
@@ -98,7 +98,7 @@ func (n *Node) updateAlerts() {
 	if n.checkFenced() {
 		return
 	}
-	hang, hangs := n.store.Watchdog().Look()
+	hang, hangs := n.store.Watchdog().Check()
 	n.alert(alerting.DiskHangs, hang.String(), hangs)
 	damage, repaired := n.store.Damage(), n.store.Findings().Repaired()
 	n.alert(alertDamaged, damage, damage != "")
@@ -147,7 +147,7 @@ func (n *Node) sample(round int, seen *clusterTracker) alerting.Sample {
 	}
 	seen.recordChanges(n, leads)
 	if round%roundsPerMinute == 0 {
-		_, s.Left = n.store.Sizes()
+		_, s.FreeBytes = n.store.Sizes()
 	}
 	if n.member != nil {
 		s.Lags, s.MoreGroups, s.Copies.Shards = n.member.cluster.Lags(), n.member.cluster.MoreGroups, n.member.cluster.Copying()

@@ -213,7 +213,7 @@ func (v *verifier) lines(path string, fn func(n int, text []byte, whole bool)) e
 			return diskio.Typed("audit file", err)
 		}
 		if n++; n%10_000 == 0 && v.ctx.Err() != nil {
-			return base.GivenUp(v.ctx)
+			return base.ContextEndedError(v.ctx)
 		}
 	}
 }

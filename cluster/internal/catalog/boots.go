@@ -24,9 +24,9 @@ func (b Boots) knows(boot uint64) bool {
 // Boot returns the newest number that was registered for a directory; 0 if none was.
 func (s *State) Boot(directory string) uint64 { return s.boots[directory] }
 
-// Behind reports whether the catalog has a boot number for directory that is unknown to boots. That means that the directory is
+// IsOutdatedDirectory reports whether the catalog has a boot number for directory that is unknown to boots. That means that the directory is
 // an outdated copy, or that another process is running on a copy of it.
-func (s *State) Behind(directory string, boots Boots) bool {
+func (s *State) IsOutdatedDirectory(directory string, boots Boots) bool {
 	boot := s.Boot(directory)
 	return boot != 0 && !boots.knows(boot)
 }
@@ -34,7 +34,7 @@ func (s *State) Behind(directory string, boots Boots) bool {
 // RegisterBoot records the newest boot number of a member's directory. The same change deletes the numbers of directories that
 // belong to no member.
 //
-// The error wraps base.ErrInUse if the directory is outdated (see Behind), base.ErrNotFound if the node is unknown, and
+// The error wraps base.ErrInUse if the directory is outdated (see IsOutdatedDirectory), base.ErrNotFound if the node is unknown, and
 // base.ErrInvalid if the node was removed or has another directory.
 func (s *State) RegisterBoot(node, directory string, boots Boots) ([]base.Write, error) {
 	have, err := s.member(node)
@@ -43,7 +43,7 @@ func (s *State) RegisterBoot(node, directory string, boots Boots) ([]base.Write,
 		return nil, err
 	case have.Directory != directory:
 		return nil, invalid("node %q has a different data directory and must join first", node)
-	case s.Behind(directory, boots):
+	case s.IsOutdatedDirectory(directory, boots):
 		return nil, fmt.Errorf("%w: the cluster has seen a later start of the data directory of node %q", base.ErrInUse, node)
 	case len(boots) == 0 || s.Boot(directory) >= boots[len(boots)-1]:
 		return nil, nil

@@ -31,12 +31,12 @@ func NewCache() *Cache {
 func (c *Cache) State() *State { return c.state.Load() }
 
 // Update stores s if it is newer than the cached State, and reports whether it did. It never stores a State of another cluster,
-// or one for which Forgets is true.
+// or one for which WronglyOmitsSelf is true.
 func (c *Cache) Update(s *State) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	have := c.State()
-	if s.Epoch() <= have.Epoch() || (have.Founded() && s.settings.ClusterID != have.settings.ClusterID) || c.Forgets(s) {
+	if s.Epoch() <= have.Epoch() || (have.Founded() && s.settings.ClusterID != have.settings.ClusterID) || c.WronglyOmitsSelf(s) {
 		return false
 	}
 	c.state.Store(s)
@@ -48,11 +48,11 @@ func (c *Cache) Update(s *State) bool {
 	return true
 }
 
-// Forgets reports whether s has a later epoch than the cached State, but wrongly lacks the record of Self. A node keeps its record
+// WronglyOmitsSelf reports whether s has a later epoch than the cached State, but wrongly lacks the record of Self. A node keeps its record
 // from its bootstrap or join on, even after a removal. Such a State therefore predates the node's join, or comes from a node
 // that has continued alone on an outdated copy of its directory.
 // A missing record is legitimate for a transient node, if the cluster has forgotten any nodes since it last listed Self.
-func (c *Cache) Forgets(s *State) bool {
+func (c *Cache) WronglyOmitsSelf(s *State) bool {
 	have := c.State()
 	if _, listed := s.Node(c.Self); listed || c.Self == "" || !s.Founded() || s.Epoch() <= have.Epoch() {
 		return false

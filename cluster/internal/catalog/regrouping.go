@@ -20,8 +20,8 @@ const (
 	// RegroupingPrepared means that the new groups are starting. Next, the old groups are sealed, which stops their writes, and
 	// one conditional write decides whether the regrouping takes effect.
 	RegroupingPrepared
-	// RegroupingGivenUp means that the regrouping was aborted, and the old groups must be unsealed.
-	RegroupingGivenUp
+	// RegroupingAborted means that the regrouping was aborted, and the old groups must be unsealed.
+	RegroupingAborted
 	// RegroupingDecided means that the regrouping is committed, and the new groups must take over the shards.
 	RegroupingDecided
 
@@ -271,8 +271,8 @@ func (s *State) DecideRegrouping(number uint64, clock base.Version, now time.Tim
 	return b.regrouping(m).done(), nil
 }
 
-// GiveUpRegrouping aborts an undecided regrouping, and deletes its new groups.
-func (s *State) GiveUpRegrouping() ([]base.Write, error) {
+// AbortRegrouping aborts an undecided regrouping, and deletes its new groups.
+func (s *State) AbortRegrouping() ([]base.Write, error) {
 	m := s.Regrouping()
 	if m.Phase != RegroupingPrepared {
 		return nil, nil
@@ -281,14 +281,14 @@ func (s *State) GiveUpRegrouping() ([]base.Write, error) {
 	for _, id := range m.Targets {
 		b.remove(groupKey(id))
 	}
-	m.Phase = RegroupingGivenUp
+	m.Phase = RegroupingAborted
 	return b.regrouping(m).done(), nil
 }
 
 // EndRegrouping records that the new groups have taken the shards, or that the old ones were unsealed.
 func (s *State) EndRegrouping(number uint64) ([]base.Write, error) {
 	m := s.Regrouping()
-	if m.Number != number || m.Phase != RegroupingDecided && m.Phase != RegroupingGivenUp {
+	if m.Number != number || m.Phase != RegroupingDecided && m.Phase != RegroupingAborted {
 		return nil, nil
 	}
 	m.Phase, m.Sources, m.Targets = RegroupingDone, nil, nil
@@ -326,8 +326,8 @@ func (s *State) WantGroups(groups int) ([]base.Write, error) {
 	return s.change().regrouping(m).done(), nil
 }
 
-// Impossible returns why the shards cannot be divided into the given number of groups. It returns nil if they can be, or already are.
-func (s *State) Impossible(groups int) error {
+// CheckGroupCount returns why the shards cannot be divided into the given number of groups. It returns nil if they can be, or already are.
+func (s *State) CheckGroupCount(groups int) error {
 	if groups == 0 || groups == len(s.Serving()) {
 		return nil
 	}

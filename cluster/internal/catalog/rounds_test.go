@@ -43,7 +43,7 @@ func TestNumbersOfGroupsGoInRounds(t *testing.T) {
 			highest[id] = r.Next - 1
 		}
 		if i%5 == 0 {
-			change(s.GiveUpRegrouping())
+			change(s.AbortRegrouping())
 			change(s.EndRegrouping(s.Regrouping().Number))
 			continue
 		}

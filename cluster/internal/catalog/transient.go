@@ -26,7 +26,7 @@ const MaxReplicaless = 180
 const maxForgotten = 32
 
 const (
-	// forgottenPrimary names the record that each Forget writes. Only its version is used: see Cache.Forgets.
+	// forgottenPrimary names the record that each Forget writes. Only its version is used: see Cache.WronglyOmitsSelf.
 	forgottenPrimary = "forgotten"
 	// placementPrimary names the record that stores the PlacementEpoch. Only changes that leave the placement intact write it.
 	placementPrimary = "placement"

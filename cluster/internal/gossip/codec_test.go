@@ -20,7 +20,7 @@ import (
 func sampleAnnouncement() announcement {
 	return announcement{
 		cluster: clusterHash("cluster-1"), protocolMin: 1, protocolMax: 3, id: "node-1",
-		Meta: Meta{CatalogEpoch: 1753000000000000, Draining: true},
+		Meta: Meta{CatalogEpoch: 1753000000000000, RefusesToLead: true},
 	}
 }
 

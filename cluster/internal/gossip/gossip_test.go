@@ -182,9 +182,9 @@ func TestMetaSpreads(t *testing.T) {
 	list := w.nodes(4)
 	w.eventually("all to see all", func() bool { return whole(list) })
 	for i := range 20 {
-		list[1].SetMeta(Meta{CatalogEpoch: uint64(i), Draining: i%2 == 1})
+		list[1].SetMeta(Meta{CatalogEpoch: uint64(i), RefusesToLead: i%2 == 1})
 	}
-	want := Meta{CatalogEpoch: 19, Draining: true}
+	want := Meta{CatalogEpoch: 19, RefusesToLead: true}
 	w.eventually("the last change everywhere", func() bool {
 		return !slices.ContainsFunc(list, func(g *Gossip) bool { return member(g, nodeID(1)).Meta != want })
 	})

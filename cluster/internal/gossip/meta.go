@@ -8,12 +8,12 @@ import (
 
 // Meta is the metadata that a node publishes about itself. Other nodes may see an outdated value.
 type Meta struct {
-	CatalogEpoch uint64 // the epoch of the node's cached catalog
-	Draining     bool   // the node refuses to lead
-	Full         bool   // its disk is too full for writes
-	RequestsFull bool   // request IDs have used up their space on the node; set only from cluster format 9 on
-	Withdrawn    bool   // its disk hangs, and other nodes lead all its groups
-	Calls        uint16 // its call rate, as a level of CallMeter
+	CatalogEpoch  uint64 // the epoch of the node's cached catalog
+	RefusesToLead bool   // the node refuses to lead
+	Full          bool   // its disk is too full for writes
+	RequestsFull  bool   // request IDs have used up their space on the node; set only from cluster format 9 on
+	Withdrawn     bool   // its disk hangs, and other nodes lead all its groups
+	Calls         uint16 // its call rate, as a level of CallMeter
 	// Lacking is the number of under-replicated shards. Only the leader of the catalog sets it. The encoding caps it at maxLacking.
 	Lacking uint16
 }
@@ -57,7 +57,7 @@ func clusterHash(id string) uint64 { return xxhash.Sum64String(id) }
 // append appends the announcement to buf.
 func (a *announcement) append(buf []byte) []byte {
 	flags := byte(0)
-	if a.Draining {
+	if a.RefusesToLead {
 		flags |= flagDraining
 	}
 	if a.Withdrawn {
@@ -92,7 +92,7 @@ func decodeAnnouncement(buf []byte) (a announcement, err error) {
 	a.protocolMin, a.protocolMax = uint16(protocol>>16), uint16(protocol)
 	a.CatalogEpoch = r.Uint64()
 	flags := r.Byte()
-	a.Draining, a.Full, a.Withdrawn = flags&flagDraining != 0, flags&flagFull != 0, flags&flagWithdrawn != 0
+	a.RefusesToLead, a.Full, a.Withdrawn = flags&flagDraining != 0, flags&flagFull != 0, flags&flagWithdrawn != 0
 	a.RequestsFull = flags&flagRequests != 0
 	counts := r.Uint32()
 	a.Calls = uint16(counts >> 16)

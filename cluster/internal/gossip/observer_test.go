@@ -35,7 +35,7 @@ func TestDescription(t *testing.T) {
 
 // A member that is cut off must not hide the others.
 func TestMergeKeepsWhatAnySourceReaches(t *testing.T) {
-	a, b, c := Member{ID: "a"}, Member{ID: "b", Meta: Meta{Draining: true}}, Member{ID: "c"}
+	a, b, c := Member{ID: "a"}, Member{ID: "b", Meta: Meta{RefusesToLead: true}}, Member{ID: "c"}
 	all := []description{
 		{node: "a", members: []Member{a, {ID: "c", Suspect: true}}},
 		{node: "b", members: []Member{b, c}},

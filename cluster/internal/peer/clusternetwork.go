@@ -30,10 +30,10 @@ type ClusterNetwork struct {
 }
 
 // errOtherCluster is the refusal that is sent to a node of another cluster.
-var errOtherCluster = fmt.Errorf("%w: %s", base.ErrInvalid, base.OfAnotherCluster)
+var errOtherCluster = fmt.Errorf("%w: %s", base.ErrInvalid, base.WrongClusterMessage)
 
 // ErrOtherCluster is the cause of a CallError if the node at the address belongs to another cluster.
-var ErrOtherCluster = errors.New(base.OfAnotherCluster)
+var ErrOtherCluster = errors.New(base.WrongClusterMessage)
 
 // refusalError converts the reason that a node sent with Refuse into the cause of a CallError. A refusal is not a handler's
 // response, so the result matches base.ErrUnavailable, and not the reason's own sentinel.

@@ -56,8 +56,8 @@ func errBusy(why string) error {
 	}
 }
 
-// WhenFree calls send, and retries for up to longest while it is refused by a limit on concurrent calls or streams.
-func WhenFree(ctx context.Context, longest time.Duration, send func() error) error {
+// RetryWhileBusy calls send, and retries for up to longest while it is refused by a limit on concurrent calls or streams.
+func RetryWhileBusy(ctx context.Context, longest time.Duration, send func() error) error {
 	for began := time.Now(); ; {
 		err := send()
 		refusal, ok := errors.AsType[*base.Error](err)
@@ -67,7 +67,7 @@ func WhenFree(ctx context.Context, longest time.Duration, send func() error) err
 		select {
 		case <-time.After(backoff.FullJitter(max(retryAfter, time.Since(began)/8))):
 		case <-ctx.Done():
-			return &base.Error{Outcome: base.OutcomeNotApplied, Err: fmt.Errorf("%w: %v", base.GivenUp(ctx), refusal.Err)}
+			return &base.Error{Outcome: base.OutcomeNotApplied, Err: fmt.Errorf("%w: %v", base.ContextEndedError(ctx), refusal.Err)}
 		}
 	}
 }

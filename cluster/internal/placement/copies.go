@@ -22,26 +22,26 @@ func Copies(s catalog.Settings) int {
 	return shard.Voters(s.Replication, catalog.MaxNodes)
 }
 
-// WantedCopies returns the number of replicas below which a shard is under-replicated. It is two for a replication factor of
+// RequiredReplicas returns the number of replicas below which a shard is under-replicated. It is two for a replication factor of
 // two, and otherwise equals Copies.
-func WantedCopies(s catalog.Settings) int {
+func RequiredReplicas(s catalog.Settings) int {
 	return min(s.Replication, Copies(s))
 }
 
 // minWorking returns how many healthy replicas a group must keep when a replica on a draining node is removed. That is
-// WantedCopies, or 0 if one of the group's nodes is drained by force.
+// RequiredReplicas, or 0 if one of the group's nodes is drained by force.
 func (o *Observation) minWorking(rec *catalog.GroupRecord) int {
 	for _, r := range rec.Replicas {
 		if n, _ := o.State.Node(r.Node); n.State == catalog.ForcedDrain {
 			return 0
 		}
 	}
-	return WantedCopies(o.State.Settings())
+	return RequiredReplicas(o.State.Settings())
 }
 
-// MissingCopies returns how many healthy voters a group lacks. The goal is as many voters as the active nodes allow, and for a
-// group with shards at least WantedCopies.
-func (o *Observation) MissingCopies(g *shard.GroupPlacement) int {
+// MissingReplicas returns how many healthy voters a group lacks. The goal is as many voters as the active nodes allow, and for a
+// group with shards at least RequiredReplicas.
+func (o *Observation) MissingReplicas(g *shard.GroupPlacement) int {
 	nodes := 0
 	for _, n := range o.State.Members() {
 		if n.State == catalog.Active {
@@ -50,7 +50,7 @@ func (o *Observation) MissingCopies(g *shard.GroupPlacement) int {
 	}
 	want := shard.Voters(g.Factor, nodes)
 	if g.ID != base.CatalogGroup {
-		want = max(want, WantedCopies(o.State.Settings()))
+		want = max(want, RequiredReplicas(o.State.Settings()))
 	}
 	return max(0, want-workingVoters(g, o.Answered))
 }
@@ -65,9 +65,9 @@ func workingVoters(g *shard.GroupPlacement, counts func(node string) bool) (work
 	return working
 }
 
-// ShortOfSupply counts the groups, including the catalog's, that have fewer healthy voters than the live nodes could provide.
+// GroupsLackingVoters counts the groups, including the catalog's, that have fewer healthy voters than the live nodes could provide.
 // Voters on draining nodes do not count.
-func (o *Observation) ShortOfSupply() (groups int) {
+func (o *Observation) GroupsLackingVoters() (groups int) {
 	suppliers := len(o.suppliers(""))
 	stays := func(node string) bool {
 		n, _ := o.State.Node(node)
@@ -84,7 +84,7 @@ func (o *Observation) ShortOfSupply() (groups int) {
 // UnderReplicated counts the shards that lack working voters, and reports whether the catalog does.
 func (o *Observation) UnderReplicated(groups []shard.GroupPlacement) (shards int, ofCatalog bool) {
 	for i := range groups {
-		if o.MissingCopies(&groups[i]) > 0 {
+		if o.MissingReplicas(&groups[i]) > 0 {
 			shards += len(o.State.ShardsOf(groups[i].ID))
 			ofCatalog = ofCatalog || groups[i].ID == base.CatalogGroup
 		}
@@ -92,13 +92,13 @@ func (o *Observation) UnderReplicated(groups []shard.GroupPlacement) (shards int
 	return shards, ofCatalog
 }
 
-// CheckCopiesWithout returns an error if shards would have fewer than WantedCopies healthy replicas without node.
+// CheckReplicasWithout returns an error if shards would have fewer than RequiredReplicas healthy replicas without node.
 // state is the current catalog, which may be newer than the Observation.
-func (o *Observation) CheckCopiesWithout(state *catalog.State, node string, failures *FailureDetector, grace time.Duration) error {
+func (o *Observation) CheckReplicasWithout(state *catalog.State, node string, failures *FailureDetector, grace time.Duration) error {
 	now := *o
 	now.State = state
-	nodes, want := now.Nodes(failures, grace), WantedCopies(state.Settings())
-	left := shard.CopiesWithout(nodes, now.Groups(), node)
+	nodes, want := now.Nodes(failures, grace), RequiredReplicas(state.Settings())
+	left := shard.ReplicasWithout(nodes, now.Groups(), node)
 	if left >= want {
 		return nil
 	}
@@ -141,9 +141,9 @@ func (o *Observation) AwaitsReplacement(node string, joining int) bool {
 	return errors.Is(shard.CheckRemove(nodes, groups, node), base.ErrUnavailable)
 }
 
-// LackingMessage returns the alert message for a number of under-replicated shards, or for an under-replicated catalog.
+// UnderReplicatedMessage returns the alert message for a number of under-replicated shards, or for an under-replicated catalog.
 // It returns "" if nothing is under-replicated.
-func LackingMessage(shards int, ofCatalog bool) string {
+func UnderReplicatedMessage(shards int, ofCatalog bool) string {
 	switch {
 	case shards == 0 && ofCatalog:
 		return "the cluster catalog is under-replicated; add a node or bring back the missing ones"
@@ -153,8 +153,8 @@ func LackingMessage(shards int, ofCatalog bool) string {
 	return fmt.Sprintf("%d shards have fewer healthy replicas than ReplicationFactor requires; add a node or bring back the missing ones", shards)
 }
 
-// WithoutNodes counts the shards that have too few replicas on live nodes, even if replicas that are still catching up count.
-func (v *View) WithoutNodes(state *catalog.State) (count int) {
+// ShardsLackingLiveReplicas counts the shards that have too few replicas on live nodes, even if replicas that are still catching up count.
+func (v *View) ShardsLackingLiveReplicas(state *catalog.State) (count int) {
 	for _, rec := range state.Groups() {
 		working := 0
 		for _, r := range rec.Replicas {
@@ -162,7 +162,7 @@ func (v *View) WithoutNodes(state *catalog.State) (count int) {
 				working++
 			}
 		}
-		if working < WantedCopies(state.Settings()) {
+		if working < RequiredReplicas(state.Settings()) {
 			count += len(rec.Owned())
 		}
 	}

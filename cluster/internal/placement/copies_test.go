@@ -48,7 +48,7 @@ func TestMayLeave(t *testing.T) {
 				seen.Answers[node] = nil
 			}
 		}
-		err := seen.CheckCopiesWithout(state, "n0", &FailureDetector{}, 0)
+		err := seen.CheckReplicasWithout(state, "n0", &FailureDetector{}, 0)
 		if (err == nil) != (test.refusal == "") || err != nil && (!errors.Is(err, base.ErrInvalid) || !strings.Contains(err.Error(), test.refusal)) {
 			t.Errorf("%+v: %v", test, err)
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/distributedcache/cache/shard"
 )
 
-// DrainWaits explains what blocks the drain of node, and how to resolve it. It returns "" if replicas are moving, or if no cause
+// DrainBlockedReason explains what blocks the drain of node, and how to resolve it. It returns "" if replicas are moving, or if no cause
 // is known.
-func DrainWaits(o *Observation, p *Plan, node string) string {
+func DrainBlockedReason(o *Observation, p *Plan, node string) string {
 	led, moves, tooFew := true, false, false
 	successors := slices.Clone(p.Unfit) // nodes that block the drain if they refuse to lead; the loop adds possible successors of node
 	behind := map[string]bool{}
@@ -51,7 +51,7 @@ func DrainWaits(o *Observation, p *Plan, node string) string {
 		}
 	}
 	if led && tooFew {
-		causes = append(causes, fmt.Sprintf("too few nodes can hold the %d replicas that ReplicationFactor requires, add one or force the drain", WantedCopies(o.State.Settings())))
+		causes = append(causes, fmt.Sprintf("too few nodes can hold the %d replicas that ReplicationFactor requires, add one or force the drain", RequiredReplicas(o.State.Settings())))
 	}
 	return strings.Join(causes, "; ")
 }

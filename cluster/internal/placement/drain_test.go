@@ -46,7 +46,7 @@ func TestDrainWaits(t *testing.T) {
 		o := drainOfTheLeader(t, c.nodes, c.drain, c.silent)
 		o.View.Full, o.View.RefusesToLead = map[string]bool{c.full: true}, map[string]bool{"n1": true, "n2": true}
 		p := Next(o, new(FailureDetector), time.Hour)
-		if got := DrainWaits(o, &p, "n0"); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := DrainBlockedReason(o, &p, "n0"); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%+v: %q", c, got)
 		}
 	}

@@ -71,7 +71,7 @@ func describe(state *catalog.State, n catalog.NodeRecord, down bool) base.NodeIn
 func (o *Observation) ShardInfos() []base.ShardInfo {
 	var infos []base.ShardInfo
 	for _, g := range o.Groups() {
-		info := base.ShardInfo{Leader: g.Leader, State: ShardServing, Missing: o.MissingCopies(&g), Group: int(g.ID)}
+		info := base.ShardInfo{Leader: g.Leader, State: ShardServing, Missing: o.MissingReplicas(&g), Group: int(g.ID)}
 		for _, r := range g.Replicas {
 			if !r.Orphan && !r.Lost {
 				info.Replicas = append(info.Replicas, r.Node)

@@ -27,16 +27,16 @@ func (o *Observation) pieceBytes() int64 {
 	return min(max((all+fewPieces-1)/fewPieces, minPieceBytes), maxPieceBytes)
 }
 
-// MergeRest is the minimum time after a regrouping before groups are merged. The shorter pieceMergeDelay applies to groups that
+// MergeDelay is the minimum time after a regrouping before groups are merged. The shorter pieceMergeDelay applies to groups that
 // were split only for snapshot transfers, once those are complete.
 const (
-	MergeRest       = time.Hour
+	MergeDelay      = time.Hour
 	pieceMergeDelay = time.Minute
 )
 
-// CopiesInPieces reports whether there is so much data that groups may be split for snapshot transfers. Every node can compute
+// MaySplitForTransfers reports whether there is so much data that groups may be split for snapshot transfers. Every node can compute
 // this, so the pieces are merged again even if the catalog has a new leader by then.
-func (o *Observation) CopiesInPieces() bool { return o.isLarge(o.State.Settings().Shards) }
+func (o *Observation) MaySplitForTransfers() bool { return o.isLarge(o.State.Settings().Shards) }
 
 // isLarge reports whether a group with the given number of shards is worth splitting, if it cannot be transferred whole.
 func (o *Observation) isLarge(shards int) bool {
@@ -46,10 +46,10 @@ func (o *Observation) isLarge(shards int) bool {
 // MayMerge reports whether groups may be merged, given the time since the last regrouping. soon means that the reason for that
 // regrouping was temporary, such as a snapshot transfer or a rollout.
 func (p *Plan) MayMerge(after time.Duration, soon bool) bool {
-	if after >= MergeRest {
+	if after >= MergeDelay {
 		return true
 	}
-	return soon && after >= pieceMergeDelay && !p.Short && len(p.Steps) == 0 && KeepUp(p.Groups)
+	return soon && after >= pieceMergeDelay && !p.Short && len(p.Steps) == 0 && AllCaughtUp(p.Groups)
 }
 
 // maxPieces bounds the number of pieces. It is far below the number of groups that a node can run.
@@ -92,7 +92,7 @@ func (p *Plan) receivers(i int) []string {
 
 // MovesReplicas reports whether replicas are missing, being transferred, or about to be.
 func (p *Plan) MovesReplicas() bool {
-	return p.Short || p.Pieces > 0 || len(p.Steps) > 0 || !KeepUp(p.Groups)
+	return p.Short || p.Pieces > 0 || len(p.Steps) > 0 || !AllCaughtUp(p.Groups)
 }
 
 // LargeLearners returns the learners that have not caught up, in groups that could be split if those learners were removed.
@@ -129,7 +129,7 @@ func (o *Observation) divideFirst(p *Plan) {
 	large := func(s shard.Step) bool {
 		return s.Kind == shard.AllocateReplica && slices.ContainsFunc(p.Groups, func(g shard.GroupPlacement) bool { return g.ID == s.Group && g.Large })
 	}
-	if !slices.ContainsFunc(p.Steps, large) || !KeepUp(p.Groups) {
+	if !slices.ContainsFunc(p.Steps, large) || !AllCaughtUp(p.Groups) {
 		return
 	}
 	shards := o.State.Settings().Shards

@@ -62,7 +62,7 @@ func TestMergeAfterCopies(t *testing.T) {
 		short     bool
 		want      bool
 	}{
-		{MergeRest, false, false, true}, {MergeRest - 1, false, false, false},
+		{MergeDelay, false, false, true}, {MergeDelay - 1, false, false, false},
 		{pieceMergeDelay, true, false, true}, {pieceMergeDelay - 1, true, false, false}, {pieceMergeDelay, true, true, false},
 	} {
 		if got := (&Plan{Short: test.short}).MayMerge(test.after, test.forCopies); got != test.want {

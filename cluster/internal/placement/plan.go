@@ -89,9 +89,9 @@ func WantedGroups(state *catalog.State, p *Plan, merge bool) int {
 	return fewer
 }
 
-// KeepUp reports whether all replicas of all groups, except the catalog's, are caught up with their leaders. A regrouping needs
+// AllCaughtUp reports whether all replicas of all groups, except the catalog's, are caught up with their leaders. A regrouping needs
 // that, because a replica that is receiving a snapshot could not confirm the seal in time.
-func KeepUp(groups []shard.GroupPlacement) bool {
+func AllCaughtUp(groups []shard.GroupPlacement) bool {
 	return !slices.ContainsFunc(groups, func(g shard.GroupPlacement) bool {
 		return g.ID != base.CatalogGroup && slices.ContainsFunc(g.Replicas, func(r shard.Replica) bool {
 			return !r.Orphan && (r.Lost || !r.CaughtUp && (!r.Voter || r.Behind))
@@ -136,11 +136,11 @@ func RegroupWaits(o *Observation, p *Plan, want int) string {
 		}
 	}
 	switch {
-	case len(silent) > 0 && (o.State.Regrouping().Wanted == 0 || !KeepUp(p.Groups)):
+	case len(silent) > 0 && (o.State.Regrouping().Wanted == 0 || !AllCaughtUp(p.Groups)):
 		return fmt.Sprintf("no response from %s; restart it, or remove it permanently", strings.Join(silent, " and "))
-	case len(full) > 0 && !KeepUp(p.Groups):
+	case len(full) > 0 && !AllCaughtUp(p.Groups):
 		return fmt.Sprintf("replicas are lagging and the disk of %s is full; free up space, or drain it", strings.Join(full, " and "))
-	case p.Short && p.Pieces == 0 || !KeepUp(p.Groups):
+	case p.Short && p.Pieces == 0 || !AllCaughtUp(p.Groups):
 		return "replicas are still being created"
 	case o.State.Regrouping().Wanted != 0 && p.drains():
 		return "a node is still being drained"
@@ -160,7 +160,9 @@ func (p *Plan) drains() bool {
 }
 
 // Prepared reports whether all replicas of the new groups run and know their leaders, and those of the old ones keep up.
-func (o *Observation) Prepared(m catalog.Regrouping) bool { return KeepUp(o.Groups()) && o.Started(m) }
+func (o *Observation) Prepared(m catalog.Regrouping) bool {
+	return AllCaughtUp(o.Groups()) && o.Started(m)
+}
 
 // Started reports whether all replicas of the new groups run and know their leaders.
 func (o *Observation) Started(m catalog.Regrouping) bool {

@@ -49,7 +49,7 @@ func History(ctx context.Context, store base.ObjectStore, q HistoryQuery, yield 
 	r := rangeReplay{keys: q.Range, from: from, free: maxReplayBytes, items: map[string]storage.Record{}}
 	r.yield = func(e base.Event, previous base.Item) error {
 		if ctx.Err() != nil {
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 		if !yield(e, previous) {
 			return errStopIteration

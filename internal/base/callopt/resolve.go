@@ -236,7 +236,7 @@ func addRequestID(have *base.RequestID, id base.RequestID) error {
 	switch {
 	case id.IsZero():
 		return invalidf("the request id is zero; create one with NewRequestID")
-	case base.IsMade(id):
+	case base.IsNodeRequestID(id):
 		return invalidf("request id %v was generated for another write's error; pass it to Outcome, and if that write was not applied, retry with your own id", id)
 	case !have.IsZero() && *have != id:
 		return invalidf("the request has two different request ids")

@@ -19,8 +19,8 @@ func Start(f func() error) <-chan error {
 	return result
 }
 
-// Outlast waits for a result from call, for up to grace after ctx has ended. It reports whether a result arrived.
-func Outlast[T any](ctx context.Context, grace time.Duration, call <-chan T) (returned bool, result T) {
+// WaitWithGrace waits for a result from call, for up to grace after ctx has ended. It reports whether a result arrived.
+func WaitWithGrace[T any](ctx context.Context, grace time.Duration, call <-chan T) (returned bool, result T) {
 	select {
 	case result = <-call:
 		return true, result

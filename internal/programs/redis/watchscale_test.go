@@ -101,7 +101,7 @@ type slowGets struct{ store }
 func (s slowGets) Get(ctx context.Context, key cache.Key, opts ...cache.ReadOption) (cache.Item, error) {
 	time.Sleep(time.Second)
 	if ctx.Err() != nil {
-		return cache.Item{}, base.GivenUp(ctx)
+		return cache.Item{}, base.ContextEndedError(ctx)
 	}
 	return s.store.Get(ctx, key, opts...)
 }

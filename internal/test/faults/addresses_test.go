@@ -142,7 +142,7 @@ func TestNameOfADeadNodeLeadsToAnother(t *testing.T) {
 		o.names.set(c.name, b.ip, 0)
 		time.Sleep(callTimeout)
 		found, err := a.Diagnose(o.t.Context())
-		if err != nil || !strings.Contains(fmt.Sprint(found.Problems), fmt.Sprintf("%s is unreachable: %s: %q", c.name, base.OfAnotherNode, b.name)) {
+		if err != nil || !strings.Contains(fmt.Sprint(found.Problems), fmt.Sprintf("%s is unreachable: %s: %q", c.name, base.WrongNodeMessage, b.name)) {
 			o.t.Errorf("wrong diagnosis: %+v, %v", found.Problems, err)
 		}
 		if o.canStop(b) {

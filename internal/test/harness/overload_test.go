@@ -129,7 +129,7 @@ func (c *Cluster) outcomeOf(ctx context.Context, a attempted) (outcome base.Outc
 	switch {
 	case errors.Is(a.err, base.ErrOverloaded):
 		return outcome, "overloaded"
-	case outcome == base.OutcomeUnknown && e != nil && base.IsMade(e.RequestID):
+	case outcome == base.OutcomeUnknown && e != nil && base.IsNodeRequestID(e.RequestID):
 		err := c.on(0, func(n *node.Node) (err error) {
 			outcome, _, err = n.Outcome(ctx, e.RequestID)
 			return err

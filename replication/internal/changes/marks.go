@@ -170,7 +170,7 @@ func awaitWriters(ctx context.Context, m *kvfsm.Machine, r base.Range) error {
 			select {
 			case <-released:
 			case <-ctx.Done():
-				return base.GivenUp(ctx)
+				return base.ContextEndedError(ctx)
 			}
 		}
 	}

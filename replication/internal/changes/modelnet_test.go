@@ -35,7 +35,7 @@ func (modelLog) NewestVersion() base.Version { return 0 }
 func (l modelLog) Resolved(m *kvfsm.Machine) base.Version {
 	switch l.n.w.off {
 	case "prepared":
-		return m.ShownClock()
+		return m.VisibleClock()
 	case "applied":
 		return max(m.Resolved(), l.n.w.now)
 	}

@@ -243,7 +243,7 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 // only up to that version. It would then be wrong to report that nothing has changed.
 func (s *Service) heldUp(machines []*kvfsm.Machine, to base.Version) bool {
 	return !s.cfg.Reader.Log.ConsistentSnapshots() && slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool {
-		return m.ShownClock() > to && m.Resolved() == to
+		return m.VisibleClock() > to && m.Resolved() == to
 	})
 }
 
@@ -288,7 +288,7 @@ func (s *Service) await(ctx context.Context, q *query, local reads.Local, machin
 			return to, nil
 		case <-ctx.Done():
 			progress.Forget(ready)
-			return 0, base.GivenUp(ctx)
+			return 0, base.ContextEndedError(ctx)
 		case <-s.ctx.Done():
 			progress.Forget(ready)
 			return 0, base.ErrClosed
@@ -301,7 +301,7 @@ func (s *Service) beginReading(ctx context.Context) error {
 	case s.reading <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 }
 

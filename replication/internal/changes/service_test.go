@@ -105,7 +105,7 @@ type hangingRouter struct{ *world }
 
 func (hangingRouter) AskNode(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 	<-ctx.Done()
-	return nil, base.GivenUp(ctx)
+	return nil, base.ContextEndedError(ctx)
 }
 
 func TestQuestionToANodeThatHangsEnds(t *testing.T) {

@@ -133,7 +133,7 @@ func (w *watch) run() error {
 func (w *watch) stopError() error {
 	switch {
 	case w.ctx.Err() != nil:
-		return base.GivenUp(w.ctx)
+		return base.ContextEndedError(w.ctx)
 	case w.s.ctx.Err() != nil:
 		return base.ErrClosed
 	}
@@ -468,7 +468,7 @@ func (w *watch) wait(caughtUp bool) error {
 	case <-w.wake:
 	case <-timer.C:
 	case <-w.ctx.Done():
-		return base.GivenUp(w.ctx)
+		return base.ContextEndedError(w.ctx)
 	case <-w.s.ctx.Done():
 		return base.ErrClosed
 	}

@@ -81,7 +81,7 @@ func (r *run) compareOn(ctx context.Context, shard base.ShardID, holders []strin
 			return err
 		}
 		r.sendNewVerdicts(ctx, t, sent)
-		r.pacer.Rest(time.Since(began), ctx.Done())
+		r.pacer.Throttle(time.Since(began), ctx.Done())
 	}
 	t.finish()
 	r.sendNewVerdicts(ctx, t, sent)
@@ -120,7 +120,7 @@ func (r *run) askWithRetries(ctx context.Context, t *tally) ([]reply, error) {
 		}
 		switch {
 		case ctx.Err() != nil:
-			return nil, base.GivenUp(ctx)
+			return nil, base.ContextEndedError(ctx)
 		case attempt == attempts && err != nil: // %v, because it does not matter to the caller whether the marker was applied
 			return nil, fmt.Errorf("%w: %s is not accepting writes, so its replicas cannot be compared: %v", base.ErrUnavailable, describe([]base.ShardID{t.shard}), err)
 		case attempt == attempts || complete:

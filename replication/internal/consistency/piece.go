@@ -64,7 +64,7 @@ func (c *Checker) awaitMarker(ctx context.Context, shard base.ShardID, reached <
 		case state := <-reached:
 			return state
 		case <-ctx.Done():
-			return marked{err: base.GivenUp(ctx)}
+			return marked{err: base.ContextEndedError(ctx)}
 		case <-c.closed:
 			return marked{err: base.ErrClosed}
 		case <-time.After(replicaCheckInterval):

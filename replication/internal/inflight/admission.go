@@ -58,12 +58,12 @@ type Admission struct {
 // NewAdmission returns an Admission for at most limit waiting transactions. timeout applies to callers
 // without a deadline.
 func NewAdmission(limit int, timeout base.CallTimeout) *Admission {
-	return NewSmallAdmission(limit, maxLargeBytes, timeout)
+	return NewAdmissionWithBudget(limit, maxLargeBytes, timeout)
 }
 
-// NewSmallAdmission is NewAdmission with a memory budget, for a node with little memory. The budget applies to large and to small
+// NewAdmissionWithBudget is NewAdmission with a memory budget, for a node with little memory. The budget applies to large and to small
 // transactions separately, and is clamped between minWaitingBytes and maxLargeBytes.
-func NewSmallAdmission(limit int, budget int64, timeout base.CallTimeout) *Admission {
+func NewAdmissionWithBudget(limit int, budget int64, timeout base.CallTimeout) *Admission {
 	budget = min(max(budget, minWaitingBytes), maxLargeBytes)
 	a := &Admission{limit: int64(limit), budget: budget, timeout: timeout, pace: pace{began: time.Now()}, copied: semaphore.NewWeighted(budget)}
 	a.pace.retryRate.Store(maxRetryRate)

@@ -299,7 +299,7 @@ func TestLargeValuesWaitUncopied(t *testing.T) {
 
 // A node with little memory lets fewer bytes wait, and a value that is larger than that alone.
 func TestLittleMemory(t *testing.T) {
-	a := NewSmallAdmission(1_000_000, 1, 0)
+	a := NewAdmissionWithBudget(1_000_000, 1, 0)
 	small, bytes := 0, 3<<10
 	for ; ; small += bytes {
 		if _, err := a.Enter(context.Background(), put(make([]byte, bytes))); err != nil {

@@ -21,6 +21,6 @@ func Backoff(ctx context.Context, attempt int) error {
 	case <-time.After(backoff.FullJitter(backoff.Delay(minBackoff, maxBackoff, attempt))):
 		return nil
 	case <-ctx.Done():
-		return NotApplied(base.GivenUp(ctx))
+		return NotApplied(base.ContextEndedError(ctx))
 	}
 }

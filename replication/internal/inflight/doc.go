@@ -15,7 +15,7 @@
 //
 // Invariants:
 //
-//   - An admitted transaction is released exactly once: by Answer, Take, Gone or Withdraw.
+//   - An admitted transaction is released exactly once: by Answer, Take, ReleaseIfAbandoned or Withdraw.
 //   - A transaction is never applied if its caller gave up before the log took it, or if an error said that it was not applied.
 //   - A transaction that holds locks waits only for younger ones (wait-die), so there is no deadlock.
 //

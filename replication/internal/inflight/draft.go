@@ -26,7 +26,7 @@ type Draft struct {
 }
 
 // Begin starts a transaction with a request ID, which may be zero. The caller must then call exactly one of One, Many and
-// Together.
+// OnOneShard.
 func (d *Draft) Begin(id base.RequestID) {
 	d.Txn.Request, d.Txn.Digest, d.Txn.Anchor, d.Txn.Borrowed = id, 0, 0, true
 	d.Txn.Result.Status, d.Txn.Result.Version = 0, 0 // see Txn.Outcome
@@ -101,8 +101,8 @@ func (d *Draft) Many(writes []base.Write, shards int, shardOf func(base.Key) bas
 	d.Txn.Anchor = d.partOf(shardOf(anchor))
 }
 
-// Together fills the draft with the writes of a batch on one shard.
-func (d *Draft) Together(writes []base.Write, id base.ShardID) {
+// OnOneShard fills the draft with the writes of a batch on one shard.
+func (d *Draft) OnOneShard(writes []base.Write, id base.ShardID) {
 	d.setDigestAndHome(writes)
 	d.writes = append(d.writes[:0], writes...)
 	d.Txn.Parts = append(d.Txn.Parts[:0], logentry.Part{Shard: id, Command: logentry.Command{Writes: d.writes}})

@@ -78,7 +78,7 @@ func Results(res *logentry.Result, writes []base.Write, err error) []base.Result
 	}
 	for _, i := range res.Failed {
 		results[i].Err, results[i].Culprit = res.Refusal(&writes[i], i), true
-		if i < len(res.Sums) && res.Sums[i].End == logentry.SumOutOfBounds {
+		if i < len(res.Sums) && res.Sums[i].Outcome == logentry.SumOutOfBounds {
 			results[i].Sum = res.Sums[i].Number
 		}
 	}

@@ -139,7 +139,7 @@ func (a *attempt) eachShared(fn func(part *logentry.Part, write int)) {
 	for i := range a.txn.Parts {
 		part := &a.txn.Parts[i]
 		for j := 0; i != a.txn.Anchor && j < len(part.Result.Sums); j++ {
-			if part.Command.Writes[j].Kind == base.WriteAdd && part.Result.Sums[j].End == logentry.SumNone {
+			if part.Command.Writes[j].Kind == base.WriteAdd && part.Result.Sums[j].Outcome == logentry.SumNone {
 				fn(part, j)
 			}
 		}
@@ -158,7 +158,7 @@ func (a *attempt) takeVerdict(decision *logentry.Command) {
 	next := own
 	a.eachShared(func(part *logentry.Part, j int) {
 		res := &part.Result
-		if res.Sums[j] = anchor.Sums[next]; res.Sums[j].End != logentry.SumKnown {
+		if res.Sums[j] = anchor.Sums[next]; res.Sums[j].Outcome != logentry.SumKnown {
 			res.Status, res.Failed = logentry.StatusMismatch, append(res.Failed, j)
 		}
 		next++

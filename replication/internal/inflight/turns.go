@@ -73,8 +73,8 @@ type Turn struct {
 	ended   chan struct{} // closed once the queue has been told that the turn is over
 }
 
-// Calm reports whether no key is contended.
-func (t *Turns) Calm() bool {
+// Uncontended reports whether no key is contended.
+func (t *Turns) Uncontended() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return time.Now().After(t.calmAt)
@@ -82,7 +82,7 @@ func (t *Turns) Calm() bool {
 
 // Contended reports whether transactions have lately waited for a key of txn, other than those that turn covers. turn may be nil.
 func (t *Turns) Contended(txn *logentry.Txn, turn *Turn) bool {
-	if t.Calm() {
+	if t.Uncontended() {
 		return false
 	}
 	uses, now := usesOf(txn, nil), time.Now()

@@ -66,8 +66,8 @@ func TestTurnsFollowArrival(t *testing.T) {
 		}
 		all.Wait()
 		time.Sleep(contendedFor)
-		if left := near.queue.Len() + len(near.queue.byID) + len(near.queue.lines); left > 0 || !turns.Calm() {
-			t.Errorf("%d entries are left, calm: %t", left, turns.Calm())
+		if left := near.queue.Len() + len(near.queue.byID) + len(near.queue.lines); left > 0 || !turns.Uncontended() {
+			t.Errorf("%d entries are left, calm: %t", left, turns.Uncontended())
 		}
 	})
 }

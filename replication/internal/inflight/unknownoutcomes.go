@@ -29,9 +29,9 @@ type finalOutcome struct {
 	version base.Version
 }
 
-// Name assigns an ID to a transaction that has no request ID, if err says that its outcome is unknown. It returns a copy of err
+// AssignID assigns an ID to a transaction that has no request ID, if err says that its outcome is unknown. It returns a copy of err
 // with that ID. In all other cases, it returns err unchanged.
-func (u *UnknownOutcomes) Name(txn *logentry.Txn, err error) error {
+func (u *UnknownOutcomes) AssignID(txn *logentry.Txn, err error) error {
 	e, ok := err.(*base.Error) //nolint:errorlint // only the outermost error describes this transaction
 	if !ok || e.Outcome != base.OutcomeUnknown || !txn.Request.IsZero() {
 		return err
@@ -40,7 +40,7 @@ func (u *UnknownOutcomes) Name(txn *logentry.Txn, err error) error {
 		txn = txn.Decision
 	}
 	named := *e
-	named.RequestID = base.MakeRequestID(u.Node)
+	named.RequestID = base.NewNodeRequestID(u.Node)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.byID == nil {

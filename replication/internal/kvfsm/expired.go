@@ -15,7 +15,7 @@ type Retention struct {
 	Shares    int
 	Requests  int           // keep at most this many request IDs
 	Retention time.Duration // keep request IDs for at most this long
-	Least     time.Duration // minimum age before any ID is removed, by this process's monotonic clock
+	MinAge    time.Duration // minimum age before any ID is removed, by this process's monotonic clock
 	Limit     int           // entries that one command may remove, so that other commands do not wait long
 }
 

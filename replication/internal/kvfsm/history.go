@@ -325,7 +325,7 @@ func (m *Machine) Dropped() base.Version { return base.Version(m.history.dropped
 // Resolved returns the version up to which the history is complete: every change that is added later has a higher version. The
 // result depends only on the applied entries, so any replica may be asked.
 func (m *Machine) Resolved() base.Version {
-	clock := m.ShownClock() // before the locks: GroupMachine.Publish writes them in the other order
+	clock := m.VisibleClock() // before the locks: GroupMachine.Publish writes them in the other order
 	if m.locks.count.Load() == 0 {
 		return clock
 	}

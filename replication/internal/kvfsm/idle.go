@@ -37,7 +37,7 @@ func (d *ExpiredFinder) IdleUntil(space storage.Space, m *Machine, now, progress
 		return 0
 	}
 	// A standby expires keys by the time that it has replayed.
-	if m.Site().Fenced || d.expiry.startsOver(now) || d.awaitsAging(m, keep.Least) {
+	if m.Site().Fenced || d.expiry.startsOver(now) || d.awaitsAging(m, keep.MinAge) {
 		return 0
 	}
 	if now >= d.idle.until {

@@ -135,7 +135,7 @@ func (m *model) noteCounter(w *world, i, p int, old int32, s labStep, res *logen
 	case m.tries[i].plain, kind == logentry.StepCommit && held:
 		a.applied[p]++
 	case kind == logentry.StepPrepare && a.phase == preparing:
-		a.add = addState{shared: res.Sums[0].End == logentry.SumNone, number: res.Sums[0].Number, upTo: res.Versions[0]}
+		a.add = addState{shared: res.Sums[0].Outcome == logentry.SumNone, number: res.Sums[0].Number, upTo: res.Versions[0]}
 		if !m.bug.ignoreExpiry {
 			a.add.until = res.Until
 		}

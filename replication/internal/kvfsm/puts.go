@@ -122,7 +122,7 @@ func (m *Machine) Puts(ctx context.Context, primaries []string, after base.Posit
 			var err error
 			page, req.After, err = m.store.Changes(page[:0], req)
 			if err == nil && ctx.Err() != nil {
-				err = base.GivenUp(ctx)
+				err = base.ContextEndedError(ctx)
 			}
 			if err != nil {
 				yield(storage.Change{}, err)
@@ -165,7 +165,7 @@ func (m *Machine) PutSince(ctx context.Context, reads []logentry.RangeRead) (boo
 
 // ResolvedIn is Resolved for the keys of a range.
 func (m *Machine) ResolvedIn(r base.Range) base.Version {
-	clock := m.ShownClock() // before the locks, as in Resolved
+	clock := m.VisibleClock() // before the locks, as in Resolved
 	for _, t := range m.WriteLocks() {
 		if t.WritesIn(r) {
 			clock = min(clock, t.locks.cmd.Step.At-1)

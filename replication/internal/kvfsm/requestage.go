@@ -44,7 +44,7 @@ func (f *requestFinder) find(space storage.Space, index *requestIndex, fenced bo
 	if index.size() == 0 || fenced { // a standby forgets requests when its primary does
 		return 0, nil
 	}
-	last, err := f.aging.last(keep.Least, func() (uint64, error) { return index.keys.last(space) })
+	last, err := f.aging.last(keep.MinAge, func() (uint64, error) { return index.keys.last(space) })
 	if err != nil {
 		return 0, err
 	}

@@ -25,7 +25,7 @@ func CopyRequests(ctx context.Context, from, into *storage.Store) error {
 		records, _, err := newestHomeless(from, class, classes, maxReshardedRequests/shards)
 		for shard := class; shard < shards && err == nil; shard += classes {
 			if ctx.Err() != nil {
-				return base.GivenUp(ctx)
+				return base.ContextEndedError(ctx)
 			}
 			err = ReplayRequests(into, base.ShardID(shard), records)
 		}
@@ -87,7 +87,7 @@ func moveToHomes(ctx context.Context, from, into *storage.Store) error {
 	pending := make([][]FeedRecord, into.Identity().Shards)
 	flush := func(shard int) error {
 		if ctx.Err() != nil {
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 		records := pending[shard]
 		pending[shard] = nil

@@ -16,7 +16,7 @@ import (
 // is the version which the command will get, and which may be later than Machine.now. An add must not increment a number that
 // has expired by the time of its own version.
 func (m *Machine) evaluationTime(cmd *logentry.Command) base.Version {
-	if !cmd.IsNew() {
+	if !cmd.ExceedsVersion1() {
 		return m.now(cmd)
 	}
 	return max(m.Next(cmd.Stamp), cmd.Step.At)
@@ -46,11 +46,11 @@ func (m *Machine) checkSettling(b *storage.Batch, cmd *logentry.Command, i int, 
 	case errors.Is(err, base.ErrBounds):
 		end = logentry.SumOutOfBounds
 	case errors.Is(err, base.ErrDecode):
-		end = logentry.SumOfNoNumber
+		end = logentry.SumNotInteger
 	case err != nil:
 		return false, err
 	}
-	res.Sums[i] = logentry.Sum{End: end, Number: sum}
+	res.Sums[i] = logentry.Sum{Outcome: end, Number: sum}
 	return end == logentry.SumKnown, nil
 }
 
@@ -70,7 +70,7 @@ func (m *Machine) settle(b *storage.Batch, w *base.Write, at base.Version) (base
 // items that the writes depend on. It skips commands of version 1, whose coordinators may be unable to decode that field.
 func (m *Machine) settleAll(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
 	onlyLocks := cmd.Step.Kind == logentry.StepLockReads // the writes of a claim were not checked, and have no results
-	if !cmd.IsNew() || cmd.Site != nil || onlyLocks {
+	if !cmd.ExceedsVersion1() || cmd.Site != nil || onlyLocks {
 		return nil
 	}
 	settled := false

@@ -20,7 +20,7 @@ func TestAddsOfOneBatchSeeOneAnother(t *testing.T) {
 		cmds = append(cmds, cmd(base.Version(i), testkit.Add("n", 2)))
 	}
 	for i, res := range b.apply(cmds...) {
-		if want := int64(2 * (i + 1)); res.Status != logentry.StatusApplied || res.Sums[0] != (logentry.Sum{End: logentry.SumKnown, Number: want}) || res.Versions[0] != res.Version {
+		if want := int64(2 * (i + 1)); res.Status != logentry.StatusApplied || res.Sums[0] != (logentry.Sum{Outcome: logentry.SumKnown, Number: want}) || res.Versions[0] != res.Version {
 			t.Fatalf("add %d: %+v", i, res)
 		}
 	}
@@ -37,10 +37,10 @@ func TestRefusedAddChangesNothing(t *testing.T) {
 		want error
 		end  logentry.Sum
 	}{
-		"above": {testkit.Within(testkit.Add("n", 2), 0, 8), base.ErrBounds, logentry.Sum{End: logentry.SumOutOfBounds, Number: 7}},
-		"below": {testkit.Within(testkit.Add("n", -8), 0, 8), base.ErrBounds, logentry.Sum{End: logentry.SumOutOfBounds, Number: 7}},
-		"int64": {testkit.Add("n", math.MaxInt64), base.ErrBounds, logentry.Sum{End: logentry.SumOutOfBounds, Number: 7}},
-		"text":  {testkit.Add("text", 1), base.ErrDecode, logentry.Sum{End: logentry.SumOfNoNumber, Number: 0}},
+		"above": {testkit.Within(testkit.Add("n", 2), 0, 8), base.ErrBounds, logentry.Sum{Outcome: logentry.SumOutOfBounds, Number: 7}},
+		"below": {testkit.Within(testkit.Add("n", -8), 0, 8), base.ErrBounds, logentry.Sum{Outcome: logentry.SumOutOfBounds, Number: 7}},
+		"int64": {testkit.Add("n", math.MaxInt64), base.ErrBounds, logentry.Sum{Outcome: logentry.SumOutOfBounds, Number: 7}},
+		"text":  {testkit.Add("text", 1), base.ErrDecode, logentry.Sum{Outcome: logentry.SumNotInteger, Number: 0}},
 	} {
 		res := b.apply(cmd(2, put("other", "v"), c.w))[0]
 		if res.Status != logentry.StatusMismatch || !slices.Equal(res.Failed, []int{1}) || res.Sums[1] != c.end {
@@ -72,7 +72,7 @@ func TestRepeatedAddCountsOnce(t *testing.T) {
 	if !again[0].Replayed || again[0].Sums[0] != first.Sums[0] || again[0].Version != first.Version {
 		t.Errorf("%+v, first %+v", again[0], first)
 	}
-	if !again[1].Replayed || again[1].Sums[0] != (logentry.Sum{End: logentry.SumOutOfBounds, Number: 5}) {
+	if !again[1].Replayed || again[1].Sums[0] != (logentry.Sum{Outcome: logentry.SumOutOfBounds, Number: 5}) {
 		t.Errorf("the refusal: %+v", again[1])
 	}
 	if string(b.record("n").Value) != "0" {

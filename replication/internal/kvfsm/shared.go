@@ -76,9 +76,9 @@ func (m *Machine) sumShared(cmd *logentry.Command, res *logentry.Result) {
 			res.Status, res.Version = logentry.StatusExpired, max(m.Clock(), cmd.Stamp)
 			return
 		}
-		sum := logentry.Sum{End: logentry.SumOutOfBounds, Number: number}
+		sum := logentry.Sum{Outcome: logentry.SumOutOfBounds, Number: number}
 		if n, fits := add.Add.To(number); fits {
-			sum = logentry.Sum{End: logentry.SumKnown, Number: n}
+			sum = logentry.Sum{Outcome: logentry.SumKnown, Number: n}
 		} else {
 			res.Status, res.Failed = logentry.StatusMismatch, append(res.Failed, len(res.Sums))
 		}

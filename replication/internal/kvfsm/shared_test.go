@@ -72,7 +72,7 @@ func (w *sharedWorld) decide(cmd *logentry.Command) *logentry.Command {
 	case fits && res.Status == logentry.StatusApplied && res.Sums[0].Number == sum:
 		w.value = sum
 		return verdictCommit(cmd, res)
-	case fits || res.Status != logentry.StatusMismatch || res.Sums[0] != logentry.Sum{End: logentry.SumOutOfBounds, Number: w.value}:
+	case fits || res.Status != logentry.StatusMismatch || res.Sums[0] != logentry.Sum{Outcome: logentry.SumOutOfBounds, Number: w.value}:
 		w.anchor.t.Fatalf("%+v on %d: %+v", cmd.Shared[0].Add, w.value, res)
 	}
 	return step(1, logentry.StepAbort, cmd.Step.Txn[0])
@@ -159,7 +159,7 @@ func TestSharedLocksKeepOthersOut(t *testing.T) {
 func TestKeyThatExpiresIsNotShared(t *testing.T) {
 	b := newBench(t)
 	b.do(logentry.StatusApplied, &logentry.Command{Stamp: 1, Writes: []base.Write{{Key: base.K(sharedKey, ""), Value: []byte("4"), ExpiresAt: 500}}})
-	if res := b.do(logentry.StatusApplied, sharedPrepare(1, base.Unbounded(1))); res.Until != 500 || res.Sums[0] != (logentry.Sum{End: logentry.SumKnown, Number: 5}) {
+	if res := b.do(logentry.StatusApplied, sharedPrepare(1, base.Unbounded(1))); res.Until != 500 || res.Sums[0] != (logentry.Sum{Outcome: logentry.SumKnown, Number: 5}) {
 		t.Errorf("got %+v", res)
 	}
 	b.do(logentry.StatusLocked, sharedPrepare(2, base.Unbounded(1)))
@@ -206,7 +206,7 @@ func TestRefusalIgnoresItsOwnRequestLock(t *testing.T) {
 
 func recordWithVerdict() []byte {
 	decide := sharedDecide(1, base.Unbounded(2), logentry.Result{Version: 5, Versions: []base.Version{4}, Sums: []logentry.Sum{{Number: 1}}})
-	res := &logentry.Result{Version: 7, Versions: []base.Version{6}, Sums: []logentry.Sum{{End: logentry.SumKnown, Number: 8}}}
+	res := &logentry.Result{Version: 7, Versions: []base.Version{6}, Sums: []logentry.Sum{{Outcome: logentry.SumKnown, Number: 8}}}
 	return (&CommitRecord{At: 7, Shards: []base.ShardID{0, 700}, Verdict: decide.Verdict(res)}).append(nil)
 }
 

@@ -51,7 +51,7 @@ func NewSplitter(ctx context.Context, store *storage.Store, shards int) (*Splitt
 		case err != nil:
 			return nil, err
 		case ctx.Err() != nil:
-			return nil, base.GivenUp(ctx)
+			return nil, base.ContextEndedError(ctx)
 		}
 		if kv.Key[0] != byID {
 			break

@@ -84,7 +84,7 @@ func (w *watermark) raise(mark *atomic.Uint64, version base.Version) {
 
 // DeleteWatermark returns a mark for the reads that follow the call. A key that they find absent has not been created and
 // removed again as long as NewestDeleted, on any replica, does not exceed the mark.
-func (m *Machine) DeleteWatermark() base.Version { return m.ShownClock() }
+func (m *Machine) DeleteWatermark() base.Version { return m.VisibleClock() }
 
 // NewestDeleted returns an upper bound for the versions at which the removed keys had been written.
 func (m *Machine) NewestDeleted() base.Version { return base.Version(m.watermark.removed.Load()) }

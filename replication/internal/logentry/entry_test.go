@@ -76,7 +76,7 @@ func TestEntryOfSeveralShards(t *testing.T) {
 	if got.Txn(&txn, 0, 2); got.Transactions() != 2 || !slices.Equal(parts, [][2]int{{0, 2}, {2, 3}}) || txn.Anchor != 1 || txn.Request != want.Commands[1].Request {
 		t.Errorf("%d transactions %v, the first is %+v", got.Transactions(), parts, &txn)
 	}
-	renewed, err := DecodeEntry(Renew(buf, 8, func(i int) bool { return i == 1 }))
+	renewed, err := DecodeEntry(Restamp(buf, 8, func(i int) bool { return i == 1 }))
 	if err != nil || len(renewed.Commands) != 1 || renewed.Commands[0].Stamp != 8 || renewed.Places[0].Shard != 4 {
 		t.Errorf("without the first transaction: %+v, %v", renewed, err)
 	}
@@ -107,7 +107,7 @@ func TestEntryWithSince(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("%+v, %v; want %+v", got, err, want)
 	}
-	renewed, err := DecodeEntry(Renew(want.Append(nil), 8, func(int) bool { return true }))
+	renewed, err := DecodeEntry(Restamp(want.Append(nil), 8, func(int) bool { return true }))
 	if err != nil || renewed.Since != want.Since {
 		t.Errorf("renewed: %+v, %v", renewed, err)
 	}

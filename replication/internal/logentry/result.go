@@ -81,7 +81,7 @@ func (r *Result) Refusal(w *base.Write, i int) error {
 		return &base.VersionError{Key: w.Key, Want: w.Cond.Want(), Have: have}
 	case w.Kind == base.WriteTouch:
 		return fmt.Errorf("%w: %v", base.ErrNotFound, w.Key)
-	case i < len(r.Sums) && r.Sums[i].End == SumOfNoNumber:
+	case i < len(r.Sums) && r.Sums[i].Outcome == SumNotInteger:
 		return fmt.Errorf("%w: the value of %v is not an integer", base.ErrDecode, w.Key)
 	}
 	return fmt.Errorf("%w: %v", base.ErrBounds, w.Key)
@@ -89,21 +89,21 @@ func (r *Result) Refusal(w *base.Write, i int) error {
 
 // Sum is the result of an add.
 type Sum struct {
-	End    SumEnd
-	Number int64 // the sum, or with SumOutOfBounds the unchanged stored number
+	Outcome SumOutcome
+	Number  int64 // the sum, or with SumOutOfBounds the unchanged stored number
 }
 
-// SumEnd is the outcome of an add.
-type SumEnd uint8
+// SumOutcome is the outcome of an add.
+type SumOutcome uint8
 
 // The outcomes of an add. Their numbers are part of the format of results.
 const (
-	SumNone        SumEnd = iota // the write is not an add, or its condition did not hold
-	SumKnown                     // Number is the sum
-	SumOutOfBounds               // the sum would exceed a bound
-	SumOfNoNumber                // the stored value is not an integer
+	SumNone        SumOutcome = iota // the write is not an add, or its condition did not hold
+	SumKnown                         // Number is the sum
+	SumOutOfBounds                   // the sum would exceed a bound
+	SumNotInteger                    // the stored value is not an integer
 
-	lastSumEnd = SumOfNoNumber
+	lastSumEnd = SumNotInteger
 )
 
 // HasSums reports whether the encoding of the result needs the section of appendSums.
@@ -239,7 +239,7 @@ func readOutcome(r *wire.Reader, res *Result) {
 // appendSums appends until u64 | count, sums: outcome u8, number u64.
 func appendSums(buf []byte, res *Result) []byte {
 	return wire.AppendList(AppendVersion(buf, res.Until), res.Sums, func(buf []byte, s Sum) []byte {
-		return wire.AppendUint64(append(buf, byte(s.End)), uint64(s.Number))
+		return wire.AppendUint64(append(buf, byte(s.Outcome)), uint64(s.Number))
 	})
 }
 
@@ -247,9 +247,9 @@ func appendSums(buf []byte, res *Result) []byte {
 func readSums(r *wire.Reader, res *Result) {
 	res.Until, res.Sums = base.Version(r.Uint64()), res.Sums[:0]
 	for range r.Count(base.HardMaxBatchOps, 9) {
-		s := Sum{End: SumEnd(r.Byte()), Number: int64(r.Uint64())}
-		if s.End > lastSumEnd {
-			r.Fail("unknown outcome %d of an add", s.End)
+		s := Sum{Outcome: SumOutcome(r.Byte()), Number: int64(r.Uint64())}
+		if s.Outcome > lastSumEnd {
+			r.Fail("unknown outcome %d of an add", s.Outcome)
 		}
 		res.Sums = append(res.Sums, s)
 	}

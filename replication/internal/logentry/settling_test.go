@@ -41,7 +41,7 @@ func settlingSamples() map[string]*Command {
 
 func rememberedSums() *Remembered {
 	m := remembered()
-	m.Result.Sums = []Sum{{SumKnown, math.MinInt64}, {}, {SumOfNoNumber, 0}}
+	m.Result.Sums = []Sum{{SumKnown, math.MinInt64}, {}, {SumNotInteger, 0}}
 	return m
 }
 
@@ -71,7 +71,7 @@ func claimingSample() *Command {
 func TestClaimGolden(t *testing.T) {
 	buf := claimingSample().Append(nil)
 	testkit.Golden(t, "command_v3_decide", buf)
-	if got, err := DecodeCommand(buf); err != nil || !reflect.DeepEqual(got, claimingSample()) || !got.IsNew() {
+	if got, err := DecodeCommand(buf); err != nil || !reflect.DeepEqual(got, claimingSample()) || !got.ExceedsVersion1() {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }

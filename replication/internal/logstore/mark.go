@@ -48,8 +48,8 @@ func (s *Store) SetMark(mark uint64) error {
 	return cmp.Or(err, s.fence.Err())
 }
 
-// FoundMark returns the mark that the log had when it was opened; 0 if it had none.
-func (s *Store) FoundMark() uint64 { return s.markAtOpen }
+// MarkAtOpen returns the mark that the log had when it was opened; 0 if it had none.
+func (s *Store) MarkAtOpen() uint64 { return s.markAtOpen }
 
 // Mark returns the mark of the log; 0 if it has none.
 func (r *Offline) Mark() (uint64, error) { return r.s.readMark() }

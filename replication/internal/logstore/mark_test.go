@@ -16,7 +16,7 @@ func TestMarkIsDurableOrFails(t *testing.T) {
 	s.fence.Trip(base.ErrUnavailable)
 	s.Release()
 	wantErr(t, s.SetMark(8), base.ErrUnavailable)
-	if got := mustOpen(t, memConfig(disk.CrashClone(vfs.CrashCloneCfg{}))).FoundMark(); got != 7 || s.FoundMark() != 0 {
-		t.Errorf("the mark is %d, that of the new log was %d", got, s.FoundMark())
+	if got := mustOpen(t, memConfig(disk.CrashClone(vfs.CrashCloneCfg{}))).MarkAtOpen(); got != 7 || s.MarkAtOpen() != 0 {
+		t.Errorf("the mark is %d, that of the new log was %d", got, s.MarkAtOpen())
 	}
 }

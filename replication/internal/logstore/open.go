@@ -210,7 +210,7 @@ func (s *Store) mayHaveExciseGaps() bool { return s.cfg.ClusterFormat < base.For
 func (s *Store) finishCreation() error {
 	err := s.db.Flush()
 	if err == nil {
-		err = diskio.ReplaceTwice(s.fs, s.fs.PathJoin(s.cfg.Dir, formatFile), encodeFormat(formatVersion))
+		err = diskio.ReplaceWithCopy(s.fs, s.fs.PathJoin(s.cfg.Dir, formatFile), encodeFormat(formatVersion))
 	}
 	return diskio.Typed("create the raft log", err)
 }
@@ -220,9 +220,9 @@ func (s *Store) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
 	s.tasks.Go(func() { s.reclaim(ctx) })
-	format := new(diskio.Kept)
+	format := new(diskio.SmallFileCache)
 	format.Keep(s.cfg.FS, s.fs.PathJoin(s.cfg.Dir, formatFile), encodeFormat(formatVersion))
-	scrubber := diskio.Patrol{FS: s.fs, DB: s.db, Kept: []*diskio.Kept{format}, Findings: s.cfg.Findings}
+	scrubber := diskio.Scrubber{FS: s.fs, DB: s.db, Kept: []*diskio.SmallFileCache{format}, Findings: s.cfg.Findings}
 	s.tasks.Go(func() { scrubber.Run(ctx) })
 }
 
@@ -247,7 +247,7 @@ func decodeFormat(buf []byte) error {
 
 // checkFormat returns whether a directory is new, or why it cannot be used.
 func checkFormat(fsys vfs.FS, dir string) (fresh bool, err error) {
-	_, err = diskio.ReadTwice(fsys, fsys.PathJoin(dir, formatFile), maxFormatBytes, decodeFormat)
+	_, err = diskio.ReadWithCopy(fsys, fsys.PathJoin(dir, formatFile), maxFormatBytes, decodeFormat)
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, nil
 	}
@@ -258,8 +258,8 @@ func checkFormat(fsys vfs.FS, dir string) (fresh bool, err error) {
 // is enough.
 func repairFormat(fsys vfs.FS, dir string) {
 	path := fsys.PathJoin(dir, formatFile)
-	if file, err := diskio.ReadTwice(fsys, path, maxFormatBytes, decodeFormat); err == nil && !file.Same() {
-		_ = diskio.ReplaceTwice(fsys, path, file.Data)
+	if file, err := diskio.ReadWithCopy(fsys, path, maxFormatBytes, decodeFormat); err == nil && !file.Same() {
+		_ = diskio.ReplaceWithCopy(fsys, path, file.Data)
 	}
 }
 

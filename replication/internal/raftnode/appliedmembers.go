@@ -39,7 +39,7 @@ func (n *Node) appliedMembers(ctx context.Context, id base.GroupID) (*dragonboat
 			return n.copyMembers(r, applied), nil
 		}
 		if !backoff.Sleep(ctx, membersRetry) {
-			return nil, base.GivenUp(ctx)
+			return nil, base.ContextEndedError(ctx)
 		}
 	}
 }

@@ -22,5 +22,5 @@ func (n *Node) SendCommits(id base.GroupID, replica uint64) {
 // HasUnapplied reports whether the log of a local replica has entries that it has not applied.
 func (n *Node) HasUnapplied(id base.GroupID, replica uint64) bool {
 	last, known := n.logs.LastIndex(RaftID(id), replica)
-	return known && last > n.Passed(id)
+	return known && last > n.LastApplied(id)
 }

@@ -27,8 +27,8 @@ const (
 	firstRefusalPause = time.Millisecond
 )
 
-// LeadersEnded is the message that a node logs when it starts elections without waiting for the election timeout.
-const LeadersEnded = "a leader's process exited; electing a new leader"
+// LeaderExitedMessage is the message that a node logs when it starts elections without waiting for the election timeout.
+const LeaderExitedMessage = "a leader's process exited; electing a new leader"
 
 // candidacy is a voter on this node whose leader's process has exited.
 type candidacy struct {
@@ -58,7 +58,7 @@ func (n *Node) replaceLeaders(ctx context.Context, leaders map[uint64]uint64, el
 	}
 	began, all := time.Now(), n.candidacies(leaders)
 	if len(all) > 0 {
-		n.cfg.Logger.Info(LeadersEnded, "address", address, "groups", len(all))
+		n.cfg.Logger.Info(LeaderExitedMessage, "address", address, "groups", len(all))
 	}
 	for turnTime := time.Duration(0); len(all) > 0; {
 		turnTime = max(turnTime, n.turnTime())

@@ -75,9 +75,9 @@ func (n *Node) CheckRoom(leader ReplicaID, applied uint64, entry []byte) error {
 	fullAfter := func(index uint64) bool {
 		return n.logs.BytesAfter(RaftID(leader.Group), leader.Replica, index) > maxLeaderBacklog
 	}
-	// The index from Node.Passed is slower to get, but it includes the empty entries of elections, whose size the log store may
+	// The index from Node.LastApplied is slower to get, but it includes the empty entries of elections, whose size the log store may
 	// overestimate.
-	if fullAfter(applied) && fullAfter(n.Passed(leader.Group)) {
+	if fullAfter(applied) && fullAfter(n.LastApplied(leader.Group)) {
 		return dragonboat.ErrSystemBusy
 	}
 	return nil

@@ -87,6 +87,6 @@ func freeInSteps(file heldFile, size int64, closing <-chan struct{}) {
 		if file.Truncate(size) != nil {
 			return
 		}
-		pacer.Rest(min(time.Since(began), maxFreeStepTime), closing)
+		pacer.Throttle(min(time.Since(began), maxFreeStepTime), closing)
 	}
 }

@@ -42,7 +42,7 @@ func diskWithSnapshot(t *testing.T) *vfs.MemFS {
 		_, writeErr := f.Write(make([]byte, size))
 		err = errors.Join(err, writeErr, f.Sync(), f.Close())
 	}
-	if err := errors.Join(err, diskio.SyncFound(disk, "/", "/r", "/r/host", "/r/host/s")); err != nil {
+	if err := errors.Join(err, diskio.SyncExistingDirs(disk, "/", "/r", "/r/host", "/r/host/s")); err != nil {
 		t.Fatal(err)
 	}
 	return disk

@@ -130,7 +130,7 @@ func (n *Node) Measure(p *metrics.Parts) {
 	for i := range in.applying {
 		p.Work.Apply[i] = in.applying[i].Total()
 	}
-	p.Work.Sending, p.Work.Limited, p.Work.CopyBytes = n.transport.SentCopies()
+	p.Work.Sending, p.Work.Limited, p.Work.CopyBytes = n.transport.SnapshotSendStats()
 }
 
 // shardsOf returns how many shards the replica of a group has on this node.
@@ -232,12 +232,12 @@ func (n *Node) FailingTransfers() (receivers []ReplicaID) {
 		group := GroupOf(t.Group)
 		grown := n.logs.BytesAfter(t.Group, n.shardInfo(group).ReplicaID, t.Index)
 		outrun := int64(grown) > transferLogBytes(data, n.cfg.LogBytes)
-		if t.Struggles || outrun {
+		if t.Struggling || outrun {
 			receivers = append(receivers, ReplicaID{Group: group, Replica: t.Replica})
 		}
 	}
 	return receivers
 }
 
-// LogWaits returns the error, such as a full disk, that is holding up a write to the raft log. It returns nil if no write is held up.
-func (n *Node) LogWaits() error { return n.logs.Waiting() }
+// LogWriteBlocker returns the error, such as a full disk, that is holding up a write to the raft log. It returns nil if no write is held up.
+func (n *Node) LogWriteBlocker() error { return n.logs.Waiting() }

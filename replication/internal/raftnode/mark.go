@@ -8,7 +8,7 @@ import (
 )
 
 // FoundLogMark returns the mark that the raft log had when it was opened, or 0 if it had none. See MarkLog.
-func (n *Node) FoundLogMark() uint64 { return n.logs.FoundMark() }
+func (n *Node) FoundLogMark() uint64 { return n.logs.MarkAtOpen() }
 
 // MarkLog durably stores a mark in the raft log. A mark is an increasing number that the caller also stores elsewhere, so that it can
 // detect at the next start that the log was replaced by an older copy. If ctx is done first, the write continues in the background,
@@ -29,6 +29,6 @@ func (n *Node) MarkLog(ctx context.Context, mark uint64) error {
 	case <-n.fence.Tripped():
 		return n.Failed()
 	case <-ctx.Done():
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 }

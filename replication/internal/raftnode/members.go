@@ -117,7 +117,7 @@ func (n *Node) membersOf(ctx context.Context, id base.GroupID) (*dragonboat.Memb
 	case a := <-done:
 		return a.members, a.err
 	case <-ctx.Done():
-		return nil, base.GivenUp(ctx)
+		return nil, base.ContextEndedError(ctx)
 	case <-n.fence.Tripped():
 		return nil, n.Failed()
 	}
@@ -151,7 +151,7 @@ func (n *Node) awaitIndex(ctx context.Context, id base.GroupID) error {
 				return nil
 			}
 		case <-ctx.Done():
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 	}
 }

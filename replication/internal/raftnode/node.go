@@ -195,13 +195,13 @@ func (n *Node) Leader(id base.GroupID) (replica, term uint64) {
 // SentCommit returns the highest commit index that this node has sent as the leader of a group.
 func (n *Node) SentCommit(id base.GroupID) uint64 { return n.transport.SentCommit(RaftID(id)) }
 
-// Passed returns an index up to which the local replica of a group has applied all entries, or 0 if no replica runs here. Unlike
+// LastApplied returns an index up to which the local replica of a group has applied all entries, or 0 if no replica runs here. Unlike
 // the state machine's index, it also counts the entries of elections and membership changes. It does not wait for an entry that is
 // being applied.
-func (n *Node) Passed(id base.GroupID) uint64 { return n.internals.lastApplied(RaftID(id)) }
+func (n *Node) LastApplied(id base.GroupID) uint64 { return n.internals.lastApplied(RaftID(id)) }
 
-// ToldBeyond returns the nodes to which this node has sent a commit index of the group that is higher than index.
-func (n *Node) ToldBeyond(id base.GroupID, index uint64) (nodes []string) {
+// NodesSentCommitAbove returns the nodes to which this node has sent a commit index of the group that is higher than index.
+func (n *Node) NodesSentCommitAbove(id base.GroupID, index uint64) (nodes []string) {
 	for _, replica := range n.transport.ToldBeyond(RaftID(id), index) {
 		nodes = append(nodes, n.NodeOf(id, replica))
 	}
@@ -239,7 +239,7 @@ func (n *Node) open() (err error) {
 	}
 	n.logs, err = logstore.Open(logstore.Config{
 		Dir: LogDir(n.cfg.FS, n.cfg.Dir), FS: n.cfg.FS, Logger: n.cfg.Logger, Fence: n.fence, Node: n.cfg.Node,
-		MemTableBytes: max(n.cfg.LogBytes/4, 1), Durable: n.durable, Relieve: n.cfg.Store.Relieve, Findings: n.cfg.Store.Findings(),
+		MemTableBytes: max(n.cfg.LogBytes/4, 1), Durable: n.durable, Relieve: n.cfg.Store.FreeBallast, Findings: n.cfg.Store.Findings(),
 		DiskFull: func() bool { return n.cfg.Store.Writable() != nil }, AfterSave: n.timers.afterSave,
 		OnStall: n.announceStall, ClusterFormat: n.cfg.Store.ClusterFormat(),
 	})
@@ -254,7 +254,7 @@ func (n *Node) open() (err error) {
 		Network: n.cfg.Network, Logger: n.cfg.Logger, Fenced: n.fence.Down,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, DurableIndex: n.logs.DurableIndex, LastIndex: n.logs.LastIndex, OnDamaged: n.onDamaged,
 		CheckSpace: n.cfg.Store.Writable, HasSpaceFor: n.cfg.Store.HasSpaceFor, Pacer: n.pacer,
-		Keeps: n.acceptsEntries, WithholdsAck: n.withholdsAck, OnHeartbeat: n.keepLeader, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.clearInterruptedTransfers,
+		HasMemoryFor: n.acceptsEntries, WithholdsAck: n.withholdsAck, OnHeartbeat: n.keepLeader, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnSnapshotInterrupted: n.clearInterruptedTransfers,
 		Contradicts: n.logs.Contradicts, OnFork: n.onFork, Leases: n.cfg.Leases, ReceiveFrom: receiveFrom, OnTransfer: n.Instruments.noteTransfer,
 		OnStallNotice: n.timers.observeStall,
 	})
@@ -340,7 +340,7 @@ func (n *Node) removeFlags() {
 // synced them, and dragonboat syncs only the directories that it creates.
 func (n *Node) syncExistingDirs() error {
 	notes, host := n.cfg.NotesDir, n.cfg.FS.PathJoin(n.filesDir(), hostDir)
-	return diskio.SyncFound(n.cfg.FS, slices.Concat([]string{notes, n.filesDir(), host}, n.filesIn(notes, host), n.partitions())...)
+	return diskio.SyncExistingDirs(n.cfg.FS, slices.Concat([]string{notes, n.filesDir(), host}, n.filesIn(notes, host), n.partitions())...)
 }
 
 // filesDir returns the NodeHostDir.

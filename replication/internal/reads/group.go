@@ -285,7 +285,7 @@ func (g *Group) Staleness(r *GroupReplica) time.Duration {
 	if confirmed.replica == r.ID {
 		age = max(time.Since(confirmed.started), time.Since(confirmed.started.Round(0)))
 	}
-	return min(age, versionAge(r.Group.ShownClock(), n.Clock.Wall(), 2*n.MaxClockOffset))
+	return min(age, versionAge(r.Group.VisibleClock(), n.Clock.Wall(), 2*n.MaxClockOffset))
 }
 
 // versionAge returns an upper bound on how long ago a version was assigned, given that clocks differ by up to offset. A version from

@@ -151,7 +151,7 @@ func (k *KeptViews) read(ctx context.Context, q *transport.Request, query *trans
 	case v.readLock <- struct{}{}:
 		defer func() { <-v.readLock }()
 	case <-ctx.Done():
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	return k.fill(ctx, v, q.Keys, query.Spans, reply)
 }

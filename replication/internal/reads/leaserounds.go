@@ -72,7 +72,7 @@ func (g *Group) requestLease(r *GroupReplica, leader, term uint64) *lease.Lease 
 	case n.peer(g.NodeOf(leader)).trips.Fastest() > lease.MaxRoundTrip:
 		return nil
 	}
-	return gate.RequestAsFollower(term, n.Engine.Passed(g.ID))
+	return gate.RequestAsFollower(term, n.Engine.LastApplied(g.ID))
 }
 
 // holdLease makes the lease of a successful round, if it has one, available to readers. REQUIRES: the replica has applied the entries

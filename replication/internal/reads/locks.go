@@ -91,7 +91,7 @@ func (r *Reader) ResolvedView(ctx context.Context, shards []base.ShardID, match 
 		}
 		v.Close()
 		if ctx.Err() != nil {
-			return nil, base.GivenUp(ctx)
+			return nil, base.ContextEndedError(ctx)
 		}
 	}
 }

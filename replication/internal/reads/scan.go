@@ -162,7 +162,7 @@ func pageFirst(c *transport.Cursor, rest iter.Seq2[base.Item, error]) iter.Seq2[
 // stopError returns an error if a scan must stop, because ctx is done or the store is unusable.
 func (v *View) stopError(ctx context.Context) error {
 	if ctx.Err() != nil {
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	return v.r.Store.Usable()
 }

@@ -142,7 +142,7 @@ func (p *part) snapshotOf(ctx context.Context, shards ...base.ShardID) (*storage
 	case <-time.After(catchUpTimeout):
 		return nil, fmt.Errorf("%w: the replica of group %d has not reached the snapshot yet", base.ErrUnavailable, c.group)
 	case <-ctx.Done():
-		return nil, base.GivenUp(ctx)
+		return nil, base.ContextEndedError(ctx)
 	}
 }
 

@@ -142,7 +142,7 @@ func (c *Cut) fromAny(ctx context.Context, h *holders, read func(ctx context.Con
 			case err == nil:
 				return nil
 			case ctx.Err() != nil:
-				return base.GivenUp(ctx)
+				return base.ContextEndedError(ctx)
 			case c.closed.Load():
 				return base.ErrClosed
 			}
@@ -157,7 +157,7 @@ func (c *Cut) fromAny(ctx context.Context, h *holders, read func(ctx context.Con
 		select {
 		case <-time.After(maxRetryPause):
 		case <-ctx.Done():
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 	}
 }

@@ -60,7 +60,7 @@ func (c *Cuts) Acquire(ctx context.Context) (_ *Cut, release func(), err error) 
 	case <-s.ready:
 		err = s.err
 	case <-ctx.Done():
-		err = base.GivenUp(ctx)
+		err = base.ContextEndedError(ctx)
 	}
 	if err != nil {
 		c.leave(s)

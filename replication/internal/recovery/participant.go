@@ -433,6 +433,6 @@ func (w *pieceWriter) flush() error {
 	}
 	err := w.send(w.buf)
 	w.buf = poison.Reset(w.buf)
-	w.pacer.Rest(min(time.Since(w.began), maxSendPause), w.done)
+	w.pacer.Throttle(min(time.Since(w.began), maxSendPause), w.done)
 	return err
 }

@@ -116,7 +116,7 @@ func (w *window) flush(ctx context.Context) error {
 	for id := range w.shards {
 		all.Go(func() error {
 			if ctx.Err() != nil {
-				return base.GivenUp(ctx)
+				return base.ContextEndedError(ctx)
 			}
 			if err := kvfsm.ReplayRequests(w.store, base.ShardID(id), w.requests[id]); err != nil {
 				return err

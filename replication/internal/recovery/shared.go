@@ -45,7 +45,7 @@ func (s *sharedResults) note(cmd *logentry.Command, res *logentry.Result, shard 
 	switch cmd.Step.Kind {
 	case logentry.StepPrepare:
 		for i, sum := range res.Sums {
-			if key := cmd.Writes[i].Key; cmd.Shares(key) && sum.End == logentry.SumNone {
+			if key := cmd.Writes[i].Key; cmd.Shares(key) && sum.Outcome == logentry.SumNone {
 				s.found[sharedKey{cmd.Step.Txn, key}] = foundValue{sum.Number, res.Versions[i], shard, cmd.Step.Anchor}
 			}
 		}

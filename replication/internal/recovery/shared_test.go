@@ -50,7 +50,7 @@ func (f *fee) decide(want logentry.Status) logentry.Command {
 	decide := logentry.Command{Hot: true, Step: txnStep(logentry.StepDecide, f.txn, 0, f.prepared.Version, f.shards...), Shared: []logentry.SharedAdd{
 		{Key: f.add.Key, Add: *f.add.Add, Number: f.prepared.Sums[0].Number, Version: f.prepared.Versions[0]},
 	}}
-	if f.prepared.Sums[0].End != logentry.SumNone { // the shard has computed the sum under an exclusive lock
+	if f.prepared.Sums[0].Outcome != logentry.SumNone { // the shard has computed the sum under an exclusive lock
 		decide.Shared = nil
 	}
 	decide.Step.Outcome.Versions = []base.Version{base.PendingVersion}

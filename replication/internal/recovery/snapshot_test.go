@@ -311,7 +311,7 @@ func (b *breaking) Stream(ctx context.Context, name string, request []byte, yiel
 	}
 	if b.hangs {
 		<-ctx.Done()
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	pieces := 0
 	b.breaks--
@@ -426,7 +426,7 @@ type oneHangs struct{ asker }
 func (h oneHangs) Stream(ctx context.Context, name string, request []byte, yield func([]byte) error) error {
 	if name == "0" {
 		<-ctx.Done()
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	return h.asker.Stream(ctx, name, request, yield)
 }

@@ -78,7 +78,9 @@ func openSource(cfg storage.Config, dir, raftDir string) (*source, error) {
 
 // isTransient reports whether err may be temporary, so that another attempt could succeed. Such an error fails the recovery, because
 // continuing without the directory could lose writes.
-func isTransient(err error) bool { return cryptfs.IsNoAnswer(err) || diskio.IsUnreadable(err) }
+func isTransient(err error) bool {
+	return cryptfs.IsProviderUnavailable(err) || diskio.IsUnreadable(err)
+}
 
 func unreadableLogProblem(err error) string {
 	return fmt.Sprintf("its raft log cannot be read, so its last writes are missing: %v", err)

@@ -43,7 +43,7 @@ func (w *watches) begin(ctx context.Context, txn *logentry.Txn) error {
 	select {
 	case w.slots <- struct{}{}:
 	case <-ctx.Done():
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	one := &watch{ranges: make(map[base.ShardID][]base.Range)}
 	for i := range txn.Parts {

@@ -190,7 +190,7 @@ func (c Client) WriteOutcome(ctx context.Context, nodes iter.Seq[string], id bas
 	ctx, cancel := c.limit.Bound(ctx)
 	defer cancel()
 	for node := range nodes {
-		if !base.MadeBy(id, node) {
+		if !base.AssignedBy(id, node) {
 			continue
 		}
 		var v Answer
@@ -372,7 +372,7 @@ func (c Client) getEach(ctx context.Context, keys []base.Key, at []int, items []
 	for _, i := range at {
 		all.Go(func() error {
 			if ctx.Err() != nil {
-				return base.GivenUp(ctx)
+				return base.ContextEndedError(ctx)
 			}
 			it, watermark, err := c.Get(ctx, shardOf(keys[i]), keys[i], ro)
 			if err != nil {

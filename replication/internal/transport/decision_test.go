@@ -14,7 +14,7 @@ import (
 
 func sampleDecision() kvfsm.Decision {
 	return kvfsm.Decision{At: 9, Verdict: &logentry.Verdict{
-		Outcome: logentry.Result{Version: 9, Versions: []base.Version{9}, Sums: []logentry.Sum{{End: logentry.SumKnown, Number: 4}}},
+		Outcome: logentry.Result{Version: 9, Versions: []base.Version{9}, Sums: []logentry.Sum{{Outcome: logentry.SumKnown, Number: 4}}},
 		Shared:  []logentry.SharedAdd{{Key: base.K("fees", ""), Add: base.Unbounded(1), Number: 4, Version: 8}},
 	}}
 }

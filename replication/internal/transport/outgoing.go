@@ -59,10 +59,10 @@ func (o *outgoing) lastIndex() uint64 {
 
 // Transfer describes an unfinished snapshot transfer from this node.
 type Transfer struct {
-	Group     uint64
-	Replica   uint64 // the receiver
-	Index     uint64 // index of the last log entry that the snapshot includes
-	Struggles bool   // the transfer is slow or has restarted, and aborting it would waste little
+	Group      uint64
+	Replica    uint64 // the receiver
+	Index      uint64 // index of the last log entry that the snapshot includes
+	Struggling bool   // the transfer is slow or has restarted, and aborting it would waste little
 }
 
 // Transfers returns the unfinished snapshot transfers to replicas that still respond.
@@ -71,7 +71,7 @@ func (t *Transport) Transfers() (all []Transfer) {
 	t.followers.all.Range(func(key, value any) bool {
 		to, r := key.(replica), value.(*follower)
 		if unfinished, struggles := r.snapshots.state(now); unfinished && t.followers.responds(r) {
-			all = append(all, Transfer{Group: to.shard, Replica: to.id, Index: r.snapshots.lastIndex(), Struggles: struggles})
+			all = append(all, Transfer{Group: to.shard, Replica: to.id, Index: r.snapshots.lastIndex(), Struggling: struggles})
 		}
 		return true
 	})

@@ -150,7 +150,7 @@ func (s *scan) fetch(ctx context.Context, node string, shards []base.ShardID, pa
 		case pages <- p.Items:
 			return nil
 		case <-ctx.Done():
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 	}
 	err := s.ask(ctx, node, &q, receive)
@@ -185,6 +185,6 @@ func (s *scan) findLeaders(ctx context.Context) error {
 	case <-timer.C:
 		return nil
 	case <-ctx.Done():
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 }

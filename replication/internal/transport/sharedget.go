@@ -213,7 +213,7 @@ func (q *getQueue) awaitTurn(ctx context.Context, b *getBatch) {
 		case <-ctx.Done():
 		}
 	}
-	q.yielder.LetReturn()
+	q.yielder.YieldToCallers()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.seal(b)

@@ -26,7 +26,7 @@ func (f fallingSilent) Stream(ctx context.Context, _ string, _ []byte, yield fun
 		}
 	}
 	<-ctx.Done()
-	return base.GivenUp(ctx)
+	return base.ContextEndedError(ctx)
 }
 
 // A scan waits for a slow reader without a limit, and for a silent node for CallTimeout.

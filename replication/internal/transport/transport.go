@@ -71,10 +71,10 @@ type Config struct {
 	// and the leader resends them later, so that a full disk does not fail the node. nil: no check.
 	HasSpaceFor func(bytes int64) bool
 
-	// Keeps reports whether a replica of this node has memory for more entries. If not, the entries are dropped and the leader
+	// HasMemoryFor reports whether a replica of this node has memory for more entries. If not, the entries are dropped and the leader
 	// resends them later. This bounds the memory of a replica that applies entries more slowly than its leader commits them.
 	// nil: no check.
-	Keeps func(group, replica uint64) bool
+	HasMemoryFor func(group, replica uint64) bool
 
 	// WithholdsAck reports whether to drop an acknowledgement from a replica of this node, in order to slow its leader down.
 	// nil: all are sent.
@@ -96,9 +96,9 @@ type Config struct {
 	// OnConnect is called when a connection for messages was opened to an address. nil: not called.
 	OnConnect func(address string)
 
-	// OnCopyCut is called when a snapshot transfer to a replica of this node was interrupted, before another transfer to that
+	// OnSnapshotInterrupted is called when a snapshot transfer to a replica of this node was interrupted, before another transfer to that
 	// replica is admitted. nil: not called.
-	OnCopyCut func(group, replica uint64)
+	OnSnapshotInterrupted func(group, replica uint64)
 
 	// Leases delays incoming messages to keep the promises of read leases; nil without them.
 	Leases *lease.Keeper
@@ -122,8 +122,8 @@ func (c Config) withDefaults() Config {
 	if c.HasSpaceFor == nil {
 		c.HasSpaceFor = func(int64) bool { return true }
 	}
-	if c.Keeps == nil {
-		c.Keeps = func(uint64, uint64) bool { return true }
+	if c.HasMemoryFor == nil {
+		c.HasMemoryFor = func(uint64, uint64) bool { return true }
 	}
 	if c.CheckSpace == nil {
 		c.CheckSpace = func() error { return nil }
@@ -283,9 +283,9 @@ func (t *Transport) Sent() (bytes, chunks uint64) {
 	return t.stats.payloadOut.Load(), t.stats.chunksOut.Load()
 }
 
-// SentCopies returns statistics about outgoing snapshot transfers: the total time during which any was running, the time spent
+// SnapshotSendStats returns statistics about outgoing snapshot transfers: the total time during which any was running, the time spent
 // waiting for SnapshotBytesPerSecond, and the bytes sent.
-func (t *Transport) SentCopies() (sending, limited time.Duration, bytes uint64) {
+func (t *Transport) SnapshotSendStats() (sending, limited time.Duration, bytes uint64) {
 	return t.sending.Total(), t.limiter.Waited(), t.stats.snapshotsOut.Load()
 }
 

@@ -154,7 +154,7 @@ func (a *Archive) verifyAll(ctx context.Context, inspect Inspect) error {
 	}
 	for _, f := range a.manifest.Files {
 		if ctx.Err() != nil {
-			return base.GivenUp(ctx)
+			return base.ContextEndedError(ctx)
 		}
 		switch err := a.verify(f, inspect, damage); {
 		case errors.Is(err, base.ErrCorrupt):

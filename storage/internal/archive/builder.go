@@ -282,7 +282,7 @@ func (b *Builder) fault(name string, err error) error {
 	return diskio.Typed("backup file "+filepath.Join(b.dir, name), err)
 }
 
-// list returns up to limit names in the directory, unsorted. It omits the entries of an empty volume (see diskio.IsOfVolume).
+// list returns up to limit names in the directory, unsorted. It omits the entries of an empty volume (see diskio.IsVolumeEntry).
 func list(root *os.Root, limit int) (names []string, _ error) {
 	d, err := root.Open(".")
 	if err != nil {
@@ -291,7 +291,7 @@ func list(root *os.Root, limit int) (names []string, _ error) {
 	for err == nil && len(names) < limit {
 		var more []string
 		more, err = d.Readdirnames(limit - len(names))
-		names = append(names, slices.DeleteFunc(more, diskio.IsOfVolume)...)
+		names = append(names, slices.DeleteFunc(more, diskio.IsVolumeEntry)...)
 	}
 	if errors.Is(err, io.EOF) {
 		err = nil

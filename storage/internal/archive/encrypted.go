@@ -95,9 +95,9 @@ func (m *encryptedManifest) open(unwrap Unwrap) (key []byte, err error) {
 		if fault == nil {
 			return other, nil
 		}
-		if cryptfs.IsNoAnswer(fault) { // an unavailable provider may have the right key, so this error takes precedence
+		if cryptfs.IsProviderUnavailable(fault) { // an unavailable provider may have the right key, so this error takes precedence
 			err = fault
-		} else if !errors.Is(fault, base.ErrInvalid) && !cryptfs.IsNoAnswer(err) { // a failure other than a wrong master key
+		} else if !errors.Is(fault, base.ErrInvalid) && !cryptfs.IsProviderUnavailable(err) { // a failure other than a wrong master key
 			err = errors.Join(err, fault)
 		}
 		nodes = append(nodes, m.Others[i].Node)

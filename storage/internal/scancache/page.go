@@ -162,8 +162,8 @@ func (p *page) view(at Moment) (View, bool) {
 // Upper returns the exclusive upper bound of the page.
 func (v View) Upper() []byte { return v.page.upper }
 
-// Worn reports whether the page should be refreshed, because reading its stale keys has cost as much as a Refresh would.
-func (v View) Worn() bool { return v.page.staleReads.Load() >= refreshReads }
+// NeedsRefresh reports whether the page should be refreshed, because reading its stale keys has cost as much as a Refresh would.
+func (v View) NeedsRefresh() bool { return v.page.staleReads.Load() >= refreshReads }
 
 // Fetch reads the encoded record of an engine key from a snapshot.
 type Fetch func(key []byte) (stored []byte, found bool, err error)

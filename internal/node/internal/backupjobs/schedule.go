@@ -78,7 +78,7 @@ func (s *Schedule) Run(ctx context.Context, goOutside func(func())) {
 			if err != nil && ctx.Err() == nil {
 				s.Logger.Error("scheduled backup failed; will retry", "error", err)
 				skipChecks = RetryChecks
-				if failed && s.State.LastOfAll().Unix() <= 0 { // alert now: a process that restarts often may never see a backup become overdue
+				if failed && s.State.ClusterLast().Unix() <= 0 { // alert now: a process that restarts often may never see a backup become overdue
 					s.Alert(AlertOld, fmt.Sprintf("no good backup exists, and two attempts have failed: %v", err), true)
 				}
 			}
@@ -119,16 +119,16 @@ func (s *Schedule) FindLast(ctx context.Context) {
 // newest returns the time of the newest verified backup that any node knows of. It asks the other nodes only if a new backup
 // seems to be due, or if a backup was lost.
 func (s *Schedule) newest(ctx context.Context, now time.Time) time.Time {
-	s.State.DropAhead(now)
+	s.State.DropFutureDated(now)
 	var lastInCluster int64
 	leadsCatalog := s.Cluster != nil && s.Cluster.LeadsCatalog()
-	if !s.State.TakeDoubt(leadsCatalog) {
-		lastInCluster = s.State.LastOfAll().Unix()
+	if !s.State.TakeRecheck(leadsCatalog) {
+		lastInCluster = s.State.ClusterLast().Unix()
 	}
 	known := func() time.Time { return latest(now, s.State.Stats().LastUnix, lastInCluster) }
 	last := known()
 	if now.Sub(last) < s.Every {
-		s.State.SetOfAll(last)
+		s.State.SetClusterLast(last)
 		return last
 	}
 	s.FindLast(ctx)
@@ -136,14 +136,14 @@ func (s *Schedule) newest(ctx context.Context, now time.Time) time.Time {
 	for _, unix := range s.maker.LastBackups(ctx, leadsCatalog) {
 		last = latest(now, last.Unix(), unix)
 	}
-	s.State.SetOfAll(last)
+	s.State.SetClusterLast(last)
 	return last
 }
 
 // alertIfOverdue raises an alert if the next backup is overdue. why is the likely cause.
 func (s *Schedule) alertIfOverdue(why any) {
 	every, since, text := s.Every, s.Opened, "no good backup exists"
-	if last := s.State.LastOfAll(); last.Unix() > 0 {
+	if last := s.State.ClusterLast(); last.Unix() > 0 {
 		since, text = last, "the last good backup was taken at "+last.UTC().Format(time.RFC3339)
 	}
 	if s.Clock().Sub(since) > every+every/12 {
@@ -187,7 +187,7 @@ func (s *Schedule) BackUpNow(ctx context.Context, now time.Time) error {
 			return err
 		}
 		err = errors.Join(err, backups.Failed(dir))
-		s.remove(backups.Unsound(s.Dir, s.Own()))
+		s.remove(backups.FailedVerification(s.Dir, s.Own()))
 		return err
 	}
 	s.State.Set(dir, made)
@@ -202,12 +202,12 @@ func (s *Schedule) BackUpNow(ctx context.Context, now time.Time) error {
 // Tidy cleans up after a stop of the node. It removes partly written backups, and completes an interrupted verification or
 // removal of old backups.
 func (s *Schedule) Tidy(ctx context.Context, now time.Time) {
-	s.remove(backups.GivenUp(s.Dir))
+	s.remove(backups.Abandoned(s.Dir))
 	past := func() []base.BackupInfo {
 		return slices.DeleteFunc(s.Own(), func(b base.BackupInfo) bool { return b.Created.After(now) })
 	}
 	if name := backups.Unchecked(s.Dir, past()); name != "" {
-		if err := s.maker.Verify(ctx, filepath.Join(s.Dir, name)); cryptfs.IsNoAnswer(err) || diskio.IsExhausted(err) {
+		if err := s.maker.Verify(ctx, filepath.Join(s.Dir, name)); cryptfs.IsProviderUnavailable(err) || diskio.IsExhausted(err) {
 			s.Logger.Warn("the last backup cannot be verified now", "backup", name, "error", err)
 		} else if err != nil && ctx.Err() == nil {
 			s.Logger.Warn("the last backup failed verification", "backup", name, "error", errors.Join(err, backups.Failed(filepath.Join(s.Dir, name))))

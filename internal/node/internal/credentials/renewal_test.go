@@ -69,7 +69,7 @@ func TestRenewalForAnotherHost(t *testing.T) {
 		if cfg, err := source.Current(); err != nil || cfg != first {
 			t.Errorf("the certificate for another host was taken up: %v", err)
 		}
-		if err := source.Unused(); err == nil || !strings.Contains(err.Error(), "does not list n,") {
+		if err := source.RenewalError(); err == nil || !strings.Contains(err.Error(), "does not list n,") {
 			t.Error(err)
 		}
 		time.Sleep(time.Hour)
@@ -79,7 +79,7 @@ func TestRenewalForAnotherHost(t *testing.T) {
 		}
 		issue("n")
 		time.Sleep(time.Minute)
-		if cfg, err := source.Current(); err != nil || cfg == first || source.Unused() != nil {
+		if cfg, err := source.Current(); err != nil || cfg == first || source.RenewalError() != nil {
 			t.Errorf("a good certificate was not taken up: %v", err)
 		}
 	})
@@ -137,7 +137,7 @@ func TestRenewalAfterARefusedName(t *testing.T) {
 			taken         bool
 		}{{"other", "n", false}, {"bank", "n", true}, {"bank", "m", false}, {"bank", "n", true}} {
 			replace(security.NodeURI(step.cluster, step.node))
-			unused := source.Unused()
+			unused := source.RenewalError()
 			now, err := source.Current()
 			if err != nil || (now != used) != step.taken || (unused == nil) != step.taken {
 				t.Fatalf("%+v: %v, %v", step, unused, err)
@@ -172,8 +172,8 @@ func TestRenewalOfASharedCertificate(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if accepted := slices.Equal(used.DNSNames, []string{renewal.host}); accepted != renewal.accepted || (source.Unused() == nil) != accepted {
-				t.Errorf("a renewal for %s: the node uses %v, and reports %v", renewal.host, used.DNSNames, source.Unused())
+			if accepted := slices.Equal(used.DNSNames, []string{renewal.host}); accepted != renewal.accepted || (source.RenewalError() == nil) != accepted {
+				t.Errorf("a renewal for %s: the node uses %v, and reports %v", renewal.host, used.DNSNames, source.RenewalError())
 			}
 		}
 	})

@@ -13,7 +13,7 @@ func TestFilesHang(t *testing.T) {
 	source, issue := withFiles(t)
 	first, _ := source.Current()
 	testkit.DeadShare(t, issue("n").CAFile)
-	_ = source.Unused()
+	_ = source.RenewalError()
 	if cfg, err := source.Current(); cfg != first || err != nil || !source.Busy() {
 		t.Errorf("the credentials in use are gone, or no read hangs: %v", err)
 	}

@@ -34,7 +34,7 @@ type Config struct {
 type Source struct {
 	source       *renewal.Source
 	requirements peerRequirements          // unused with a provider
-	end          atomic.Pointer[time.Time] // the last known expiry; see End
+	end          atomic.Pointer[time.Time] // the last known expiry; see Expiry
 }
 
 // Open loads and checks the initial credentials. It returns nil if cfg specifies none.
@@ -54,7 +54,7 @@ func Open(ctx context.Context, cfg Config) (*Source, error) {
 		}
 		return nil, err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: the certificate provider, or the disk with the certificate files, did not respond", base.GivenUp(ctx))
+		return nil, fmt.Errorf("%w: the certificate provider, or the disk with the certificate files, did not respond", base.ContextEndedError(ctx))
 	}
 }
 
@@ -94,8 +94,8 @@ func (s *Source) Current() (*tls.Config, error) {
 	return s.source.Current()
 }
 
-// Unused returns the reason why a renewed certificate cannot be used, or nil if there is no such problem.
-func (s *Source) Unused() error {
+// RenewalError returns the reason why a renewed certificate cannot be used, or nil if there is no such problem.
+func (s *Source) RenewalError() error {
 	if s == nil {
 		return nil
 	}
@@ -115,9 +115,9 @@ func (s *Source) Certificate() (*x509.Certificate, error) {
 	return leaf, nil
 }
 
-// End returns the earliest expiry in the node's certificate chain, or nil if the node has no certificate. While the certificate
-// cannot be loaded, for example because it has expired, End returns the last known expiry.
-func (s *Source) End(now time.Time) (end *time.Time) {
+// Expiry returns the earliest expiry in the node's certificate chain, or nil if the node has no certificate. While the certificate
+// cannot be loaded, for example because it has expired, Expiry returns the last known expiry.
+func (s *Source) Expiry(now time.Time) (end *time.Time) {
 	if s == nil {
 		return nil
 	}

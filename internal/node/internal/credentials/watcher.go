@@ -25,14 +25,14 @@ type Watcher struct {
 	expired atomic.Bool
 }
 
-// Expired reports whether the last call of Look found the certificate expired, so that other nodes refuse new connections from
+// Expired reports whether the last call of Check found the certificate expired, so that other nodes refuse new connections from
 // this node.
 func (w *Watcher) Expired() bool { return w.expired.Load() }
 
-// Look updates the alerts about certificates that will soon expire, and about renewed certificate files that cannot be used. It
+// Check updates the alerts about certificates that will soon expire, and about renewed certificate files that cannot be used. It
 // returns the problem with those files, which the caller must pass to the next call as failed. That alert needs two failures in a
 // row, because files that are being replaced are briefly inconsistent.
-func (w *Watcher) Look(failed error) error {
+func (w *Watcher) Check(failed error) error {
 	message := ""
 	cfg, err := w.Source.Current()
 	if err != nil {
@@ -40,13 +40,13 @@ func (w *Watcher) Look(failed error) error {
 	} else {
 		message = alerting.ExpiryMessage(security.Chain(cfg, w.Clock()), w.Clock(), w.LeadTime)
 	}
-	end := w.Source.End(w.Clock())
+	end := w.Source.Expiry(w.Clock())
 	w.expired.Store(end != nil && w.Clock().After(*end))
 	w.Alert(alertCertificate, message, message != "")
 	if cfg == nil {
 		return nil
 	}
-	unused := w.Source.Unused()
+	unused := w.Source.RenewalError()
 	if unused == nil || failed != nil {
 		w.Alert(alertRenewal, fmt.Sprintf("cannot load the new certificate; this node keeps using the current one: %v", unused), unused != nil)
 	}

@@ -56,8 +56,8 @@ func TestCertificateExpiresInItsFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := watch(t, certificateFiles(t))
 		for _, expired := range []bool{false, true} {
-			_ = w.Look(nil)
-			if end := w.Source.End(time.Now()); w.Expired() != expired || end == nil {
+			_ = w.Check(nil)
+			if end := w.Source.Expiry(time.Now()); w.Expired() != expired || end == nil {
 				t.Errorf("expired: %v, want %v; the end is %v", !expired, expired, end)
 			}
 			time.Sleep(time.Hour + time.Minute)
@@ -72,7 +72,7 @@ func TestLeadTimeOfTheCertificateAlert(t *testing.T) {
 		time.Sleep(27 * time.Minute)
 		for _, want := range []bool{false, true} {
 			time.Sleep(2 * time.Minute)
-			if err := w.Look(nil); err != nil || w.alerted(alertCertificate) != want {
+			if err := w.Check(nil); err != nil || w.alerted(alertCertificate) != want {
 				t.Errorf("want an alert: %v; got %+v, %v", want, w.alerts, err)
 			}
 		}
@@ -87,18 +87,18 @@ func TestAlertOfUnusedFiles(t *testing.T) {
 		if err := os.Rename(files.KeyFile, files.KeyFile+".old"); err != nil {
 			t.Fatal(err)
 		}
-		failed := w.Look(nil)
+		failed := w.Check(nil)
 		if w.alerted(alertRenewal) {
 			t.Error("an alert while the files are being replaced")
 		}
-		failed = w.Look(failed)
+		failed = w.Check(failed)
 		if alerts := w.alerts; len(alerts) != 1 || !strings.Contains(alerts[alertRenewal], files.KeyFile) {
 			t.Errorf("%+v", alerts)
 		}
 		if err := os.Rename(files.KeyFile+".old", files.KeyFile); err != nil {
 			t.Fatal(err)
 		}
-		if err := w.Look(failed); err != nil || w.alerted(alertRenewal) {
+		if err := w.Check(failed); err != nil || w.alerted(alertRenewal) {
 			t.Errorf("the alert stays once the files are right: %v", err)
 		}
 	})
@@ -120,7 +120,7 @@ func TestAlertOfASilentProvider(t *testing.T) {
 			silent.Store(want)
 			for range 3 {
 				time.Sleep(time.Minute)
-				failed = w.Look(failed)
+				failed = w.Check(failed)
 			}
 			if w.alerted(alertRenewal) != want || w.alerted(alertCertificate) {
 				t.Errorf("silent: %v; the alerts are %+v", want, w.alerts)

@@ -116,7 +116,7 @@ func causeCases() []causeCase {
 			v.Reports[0].Node = "a"
 			alert(0, "disk_space", "writes are refused until there is room again")(v)
 		}, true, []string{"disk_space a a: writes are refused"}},
-		{"a node of another cluster", func(v *View) { kill(v, "", 2); v.Reports[2].Error = "peer: " + base.OfAnotherCluster }, true,
+		{"a node of another cluster", func(v *View) { kill(v, "", 2); v.Reports[2].Error = "peer: " + base.WrongClusterMessage }, true,
 			[]string{"node_silent node3 it is using the data directory of another cluster"}},
 		{"writes that wait for a full disk", func(v *View) { alert(1, "disk_space", "")(v); alert(1, "slow_disk", "")(v) }, true, []string{"disk_space node2 "}},
 		{"a clock", alert(1, "clock_offset", "the clock of this node is 2s away"), true, []string{"clock_offset node2 node2: the clock"}},

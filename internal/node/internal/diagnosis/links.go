@@ -51,7 +51,7 @@ func explainLink(link base.Link, from, to string) (why, do string) {
 	case base.LinkNoName:
 		return "the name does not resolve (" + link.Error + ")", "check the DNS resolver of " + from + " and the DNS records of " + to
 	case base.LinkOtherNode:
-		return link.Error[max(0, strings.Index(link.Error, base.OfAnotherNode)):], "correct the DNS record or the advertised address of " + to
+		return link.Error[max(0, strings.Index(link.Error, base.WrongNodeMessage)):], "correct the DNS record or the advertised address of " + to
 	case base.LinkOtherHost:
 		return "the certificate at that address is for another host (" + link.Error + ")",
 			"check the DNS record of " + to + ". If it is right, issue a certificate that lists the name, " +

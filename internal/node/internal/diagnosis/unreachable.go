@@ -47,7 +47,7 @@ func (d *doctor) explainUnreachable(node, err string) (why, do string) {
 	err = strings.ReplaceAll(err, "\n", "; ") // errors.Join separates errors with newlines
 	failed, ifDown := d.failedTo(node), "If "+node+" is not running, check its log and start it with its data directory. "+d.adviceIfLost(node)
 	switch {
-	case strings.Contains(err, base.OfAnotherCluster):
+	case strings.Contains(err, base.WrongClusterMessage):
 		return "it is using the data directory of another cluster",
 			"if " + node + " was restored to replace this cluster, keep its data, and stop this cluster and restart its peers without replicas. Otherwise " +
 				"stop " + node + " and start it with its own data directory, or with an empty one to receive its replicas again"

@@ -113,8 +113,8 @@ func (j *Journal) Load() (standby.Origin, error) {
 // DirectoryID returns a random ID of the data directory.
 func (j *Journal) DirectoryID() string { return j.directoryID }
 
-// Keep periodically saves the events and rechecks corrupt or unreadable data files, until ctx is done.
-func (j *Journal) Keep(ctx context.Context) {
+// Run periodically saves the events and rechecks corrupt or unreadable data files, until ctx is done.
+func (j *Journal) Run(ctx context.Context) {
 	ticker := time.NewTicker(saveInterval)
 	defer ticker.Stop()
 	reread := time.NewTicker(rereadInterval)

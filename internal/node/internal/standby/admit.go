@@ -137,9 +137,9 @@ func (s *Site) ConfirmRead(ctx context.Context, shards []base.ShardID) error {
 // LastSplit returns the version of the last transaction that was applied in pieces, or 0.
 func (s *Site) LastSplit() base.Version { return s.known.Load().Split }
 
-// ConfirmWhole must follow ConfirmRead after a long read. before is the result of LastSplit from before the read. It returns an
+// ConfirmNoSplit must follow ConfirmRead after a long read. before is the result of LastSplit from before the read. It returns an
 // error if another split transaction has begun since, because the read may then have seen only part of it.
-func (s *Site) ConfirmWhole(before base.Version) error {
+func (s *Site) ConfirmNoSplit(before base.Version) error {
 	if last := s.LastSplit(); last != before && last != 0 {
 		return errPartial()
 	}

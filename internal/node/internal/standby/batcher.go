@@ -104,7 +104,7 @@ func (b *batcher) announceSplit(ctx context.Context, version base.Version) error
 	next.Split = version
 	err := b.store(ctx, next)
 	if err == nil && !backoff.Sleep(ctx, splitNotice) {
-		return base.GivenUp(ctx)
+		return base.ContextEndedError(ctx)
 	}
 	return err
 }

@@ -189,7 +189,7 @@ func (s *Site) endRivalLineages(ctx context.Context, own archiver.Marker, timeou
 			winner = l.Origin()
 		}
 	}
-	for _, loser := range slices.DeleteFunc(open, func(l *archiver.Surveyed) bool { return l.ID == winner.Next }) {
+	for _, loser := range slices.DeleteFunc(open, func(l *archiver.SurveyedLineage) bool { return l.ID == winner.Next }) {
 		store := loser.Store
 		switch {
 		case store != nil:
@@ -214,7 +214,7 @@ func (s *Site) endRivalLineages(ctx context.Context, own archiver.Marker, timeou
 // repeatReplacements rewrites the markers with which an earlier call of endRivalLineages ended rival lineages, and returns those
 // lineages. A marker that was written before either lineage had a keyring is not authenticated. It closes the lineage in a
 // survey, but the lineage's primary ignores it.
-func (s *Site) repeatReplacements(ctx context.Context, next *archiver.Surveyed, own archiver.Marker) (repeated []endedLineage, _ error) {
+func (s *Site) repeatReplacements(ctx context.Context, next *archiver.SurveyedLineage, own archiver.Marker) (repeated []endedLineage, _ error) {
 	for _, m := range next.From {
 		if m.Lineage == own.Lineage {
 			continue
@@ -275,7 +275,7 @@ func (s *Site) sendMarker(ctx context.Context, v *view, m archiver.Marker) error
 	if v.Confined != nil && s.cfg.Archive.Store == nil {
 		return errNoOwnArchive
 	}
-	ctx, cancel := archiver.UntilSilent(ctx, failureTimeout)
+	ctx, cancel := archiver.WithIdleTimeout(ctx, failureTimeout)
 	defer cancel()
 	store, err := s.newLineages().storeFor(ctx, &v.state, m.Lineage)
 	if err == nil {

@@ -94,7 +94,7 @@ func (s *Site) await(ctx context.Context, done func(*view) bool) (*view, error) 
 			return nil, err
 		}
 		if !backoff.SleepOrWake(ctx, tick/4, changed) {
-			return nil, base.GivenUp(ctx)
+			return nil, base.ContextEndedError(ctx)
 		}
 	}
 }

@@ -166,7 +166,7 @@ func (f *follower) checkComplete(ctx context.Context, v *view, reached base.Vers
 		return err
 	}
 	return fmt.Errorf("%w: the last log segments of lineage %s, after %s, are missing; put them back, or rebuild the standby",
-		base.ErrCorrupt, archiver.LineageName(v.Lineage), archiver.Point(v.Position))
+		base.ErrCorrupt, archiver.LineageName(v.Lineage), archiver.FormatPoint(v.Position))
 }
 
 // switchWithoutLog handles a standby that finds no log of its lineage, because its source was changed to the archive of a new

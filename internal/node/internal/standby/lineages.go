@@ -154,15 +154,15 @@ func (s *Site) survey(ctx context.Context, timeout time.Duration) (*archiver.Sur
 }
 
 // rivals returns the open (unclaimed) lineages that a claim would end, apart from the lineage that it continues.
-func (s *Site) rivals(ctx context.Context, survey *archiver.Survey, claim archiver.Marker) ([]*archiver.Surveyed, error) {
-	rivals, err := queryStore(ctx, s, failureTimeout, func(ctx context.Context) ([]*archiver.Surveyed, error) { return survey.Rivals(ctx, claim) })
-	return slices.DeleteFunc(rivals, func(l *archiver.Surveyed) bool { return l.Store == nil && s.known.Load().hasClaimed(l.ID) }), err
+func (s *Site) rivals(ctx context.Context, survey *archiver.Survey, claim archiver.Marker) ([]*archiver.SurveyedLineage, error) {
+	rivals, err := queryStore(ctx, s, failureTimeout, func(ctx context.Context) ([]*archiver.SurveyedLineage, error) { return survey.Rivals(ctx, claim) })
+	return slices.DeleteFunc(rivals, func(l *archiver.SurveyedLineage) bool { return l.Store == nil && s.known.Load().hasClaimed(l.ID) }), err
 }
 
 // provenRivals is like rivals, but omits the lineages for which the only evidence is a forged claim.
-func (s *Site) provenRivals(ctx context.Context, v *view, survey *archiver.Survey, claim archiver.Marker) []*archiver.Surveyed {
+func (s *Site) provenRivals(ctx context.Context, v *view, survey *archiver.Survey, claim archiver.Marker) []*archiver.SurveyedLineage {
 	rivals, _ := s.rivals(ctx, survey, claim) // after an error, the promotion ends the missed rivals later
-	return slices.DeleteFunc(rivals, func(l *archiver.Surveyed) bool {
+	return slices.DeleteFunc(rivals, func(l *archiver.SurveyedLineage) bool {
 		if l.Store != nil || !v.Sealed {
 			return false
 		}
@@ -174,7 +174,7 @@ func (s *Site) provenRivals(ctx context.Context, v *view, survey *archiver.Surve
 // queryStore runs a call to an object store, which may hang. It abandons the call once the store has not responded for timeout, or
 // when ctx is done.
 func queryStore[T any](ctx context.Context, s *Site, timeout time.Duration, call func(context.Context) (T, error)) (none T, _ error) {
-	bounded, cancel := archiver.UntilSilent(ctx, timeout)
+	bounded, cancel := archiver.WithIdleTimeout(ctx, timeout)
 	defer cancel()
 	result := make(chan T, 1)
 	err := s.calls.Do(bounded, func() error {
@@ -186,7 +186,7 @@ func queryStore[T any](ctx context.Context, s *Site, timeout time.Duration, call
 	case err == nil:
 		return <-result, nil
 	case ctx.Err() != nil:
-		return none, base.GivenUp(ctx)
+		return none, base.ContextEndedError(ctx)
 	case bounded.Err() != nil || base.CodeOf(err) == base.CodeNone:
 		return none, archiver.NoResponse(timeout)
 	}

@@ -218,7 +218,7 @@ func (s *Site) checkReplaced(ctx context.Context, v *view, newest listing) error
 	claim.Lineage = newest.lineage
 	survey, _ := s.survey(ctx, storeTimeout) // replay reports a failing archive
 	rivals, _ := s.rivals(ctx, survey, claim)
-	if i := slices.IndexFunc(rivals, func(l *archiver.Surveyed) bool { return l.Store != nil }); i >= 0 {
+	if i := slices.IndexFunc(rivals, func(l *archiver.SurveyedLineage) bool { return l.Store != nil }); i >= 0 {
 		return errRebuild(rivals[i].ID)
 	}
 	return nil
@@ -292,7 +292,7 @@ func (s *Site) prove(ctx context.Context, requested bool) {
 		if claim, claimed := newest.Winner(); claimed && claim.Kind == archiver.MarkReplaced {
 			return errRebuild(claim.Next) // replay lists the markers of an idle primary only every idleMarkerInterval
 		}
-		return s.cfg.Pair.Prove(ctx, newest.store, newest.lineage)
+		return s.cfg.Pair.CheckReplayAndWrite(ctx, newest.store, newest.lineage)
 	})
 	switch {
 	case err == nil:

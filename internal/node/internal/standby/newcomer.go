@@ -37,7 +37,7 @@ func (s *Site) decideNewcomerRole(ctx context.Context, v *view) (time.Duration, 
 		}
 	}
 	claim, holders, survey, unread := s.planTakeover(ctx, v)
-	var other *archiver.Surveyed
+	var other *archiver.SurveyedLineage
 	logMissing := false
 	for _, l := range holders {
 		ours := l.Own && l.End == 0 || l.Store == nil && l.ID == v.Lineage
@@ -101,7 +101,7 @@ func (s *Site) forceTakeover(ctx context.Context, v *view) error {
 
 // planTakeover returns a claim that continues from the site's own data, and the open (unclaimed) lineages that the claim would
 // end. After an error, that list may be incomplete. Any promotion that begins later wins over the claim.
-func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker, holders []*archiver.Surveyed, _ *archiver.Survey, _ error) {
+func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker, holders []*archiver.SurveyedLineage, _ *archiver.Survey, _ error) {
 	claim = s.newClaim(v)
 	if v.Newcomer != "" {
 		claim.Kind = archiver.MarkReplaced
@@ -122,7 +122,7 @@ func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker
 		holders = append(holders, origin)
 	}
 	if unread != nil {
-		holders = slices.DeleteFunc(holders, func(l *archiver.Surveyed) bool { return l.Store == nil })
+		holders = slices.DeleteFunc(holders, func(l *archiver.SurveyedLineage) bool { return l.Store == nil })
 	}
 	return claim, holders, survey, cmp.Or(unread, err)
 }
@@ -137,7 +137,7 @@ func (s *Site) newClaim(v *view) archiver.Marker {
 
 // isRunning reports whether the primary of a lineage still extends its log. A primary of version 0.3.0 ignores pings, and extends
 // its log only once a minute.
-func (s *Site) isRunning(ctx context.Context, l *archiver.Surveyed) (bool, error) {
+func (s *Site) isRunning(ctx context.Context, l *archiver.SurveyedLineage) (bool, error) {
 	if l.Store == nil || l.End != 0 {
 		return l.Store == nil && s.since(l.Origin().At) < successorGrace, nil
 	}

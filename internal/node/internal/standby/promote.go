@@ -151,7 +151,7 @@ func (s *Site) abandonDemotion(ctx context.Context, v *view) error {
 // write that the standby knows of.
 func (s *Site) plan(ctx context.Context, v *view, p Promotion) (claim archiver.Marker, offline bool, _ error) {
 	if has := max(v.Position, v.Changed); p.To != 0 && p.To < has {
-		return claim, false, fmt.Errorf("%w: the standby is already at %s, after the target; restore the archive instead", base.ErrInvalid, archiver.Point(has))
+		return claim, false, fmt.Errorf("%w: the standby is already at %s, after the target; restore the archive instead", base.ErrInvalid, archiver.FormatPoint(has))
 	}
 	claim = s.newClaim(v)
 	acceptsLoss := p.To != 0 || p.Drill
@@ -179,7 +179,7 @@ func (s *Site) plan(ctx context.Context, v *view, p Promotion) (claim archiver.M
 	}
 	end, err := s.endOf(ctx, v, at)
 	if err == nil && p.To > max(end, v.Position) {
-		err = fmt.Errorf("%w: the target is after the end of the archive, %s", base.ErrInvalid, archiver.Point(end))
+		err = fmt.Errorf("%w: the target is after the end of the archive, %s", base.ErrInvalid, archiver.FormatPoint(end))
 	}
 	claim.Lineage = at.lineage
 	claim.Version = cmp.Or(p.To, end)

@@ -92,15 +92,15 @@ func (g *replicalessGate) await(ctx context.Context) error {
 		default: // another caller is polling
 		}
 		if !g.isOpen() && !backoff.Sleep(ctx, tick/10) {
-			return fmt.Errorf("this node has no replicas, and cannot reach the nodes that have them: %w", base.GivenUp(ctx))
+			return fmt.Errorf("this node has no replicas, and cannot reach the nodes that have them: %w", base.ContextEndedError(ctx))
 		}
 	}
 	return nil
 }
 
-// Look makes a node without replicas read the site's state immediately. It does nothing on other nodes, which learn of a change
+// PollState makes a node without replicas read the site's state immediately. It does nothing on other nodes, which learn of a change
 // from their replicas.
-func (s *Site) Look(ctx context.Context) {
+func (s *Site) PollState(ctx context.Context) {
 	if s.gate != nil {
 		s.gate.poll(ctx)
 	}

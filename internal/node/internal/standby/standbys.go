@@ -38,7 +38,7 @@ func (s *Site) Standbys(ctx context.Context) ([]base.KnownStandby, error) {
 		err      error
 	}
 	found, err := queryStore(ctx, s, failureTimeout, func(ctx context.Context) (result, error) {
-		ctx, cancel := archiver.UntilSilent(ctx, slowTimeout)
+		ctx, cancel := archiver.WithIdleTimeout(ctx, slowTimeout)
 		defer cancel()
 		standbys, err := s.cfg.Pair.Standbys(ctx, lineage, s.ago(heartbeatTimeout))
 		if err != nil && ctx.Err() != nil {

@@ -102,14 +102,14 @@ func (s *Site) failingFor() time.Duration {
 
 // Alerts holds the messages of a site's alerts. A message is empty if its alert is not firing.
 type Alerts struct {
-	Behind     string // replay has stopped or lags, or there is no primary
-	Superseded string
-	Conflict   string // another site may accept writes too
-	Silent     string // on a primary: no standby sends heartbeats
-	Unready    string // on a standby: this node could not take over. On a primary: no standby is fit for a switchover
-	LostWrites string // a restored site took over by itself, and discarded transactions
-	LagNear    string // the bound on loss stops the writes, or soon will
-	LagVoid    string // the bound on loss is not being enforced
+	Behind        string // replay has stopped or lags, or there is no primary
+	Superseded    string
+	Conflict      string // another site may accept writes too
+	Silent        string // on a primary: no standby sends heartbeats
+	Unready       string // on a standby: this node could not take over. On a primary: no standby is fit for a switchover
+	LostWrites    string // a restored site took over by itself, and discarded transactions
+	LagNear       string // the bound on loss stops the writes, or soon will
+	LagUnenforced string // the bound on loss is not being enforced
 }
 
 // Alerts returns the alerts as this node knows them. It does not wait.
@@ -119,7 +119,7 @@ func (s *Site) Alerts() Alerts {
 	found := s.findings
 	s.mu.Unlock()
 	alerts := Alerts{Behind: s.behind(status), Silent: found[silentStandby], LostWrites: s.lostWrites(v)}
-	alerts.LagNear, alerts.LagVoid = s.boundAlerts(v)
+	alerts.LagNear, alerts.LagUnenforced = s.boundAlerts(v)
 	alerts.Conflict = cmp.Or(found[strayLineage], found[forgedMarker], found[forgedCopy])
 	if status.Role == base.SitePrimary {
 		alerts.Conflict = cmp.Or(found[strayClaim], alerts.Conflict)
@@ -129,7 +129,7 @@ func (s *Site) Alerts() Alerts {
 	case status.Role == base.SiteSuperseded && v.Newcomer != "":
 		alerts.Superseded = "this site refuses data calls, because " + v.Refusal
 	case status.Role == base.SiteSuperseded:
-		alerts.Superseded = "another site has taken over, and lacks this site's writes after " + archiver.Point(status.Version)
+		alerts.Superseded = "another site has taken over, and lacks this site's writes after " + archiver.FormatPoint(status.Version)
 		if found[strayClaim] != "" {
 			alerts.Superseded += "; " + found[strayClaim]
 		}

@@ -97,7 +97,7 @@ func (s *Site) awaitCheck(ctx context.Context) error {
 	select {
 	case <-s.checked:
 	case <-ctx.Done():
-		return fmt.Errorf("this node has not reached a quorum since it started: %w", base.GivenUp(ctx))
+		return fmt.Errorf("this node has not reached a quorum since it started: %w", base.ContextEndedError(ctx))
 	}
 	if s.checking.Load() {
 		return base.ErrClosed
@@ -322,9 +322,9 @@ func (s *Site) checkOwnMarkers(ctx context.Context) error {
 	return err
 }
 
-// Unlisted returns the time since this node last listed its markers successfully, if it is the archiving node of a primary with a
+// TimeSinceListing returns the time since this node last listed its markers successfully, if it is the archiving node of a primary with a
 // bound on loss. Otherwise it returns 0.
-func (s *Site) Unlisted() time.Duration {
+func (s *Site) TimeSinceListing() time.Duration {
 	at := s.listedAt.Load()
 	if at == nil || !s.serving.Load() || s.StoredMaxLag() == 0 {
 		return 0
@@ -332,9 +332,9 @@ func (s *Site) Unlisted() time.Duration {
 	return time.Since(*at)
 }
 
-// Unchecked returns an alert message if this node archives for the primary of a pair, and has been unable to check for a claim
+// ClaimCheckAlert returns an alert message if this node archives for the primary of a pair, and has been unable to check for a claim
 // for longer than alertLag. Otherwise it returns "".
-func (s *Site) Unchecked() string {
+func (s *Site) ClaimCheckAlert() string {
 	at := s.unclaimedAt.Load()
 	watches := s.cfg.Paired() && s.serving.Load() && s.watching.Load() != 0
 	if !watches || at == nil || time.Since(*at) <= alertLag {
