@@ -104,7 +104,7 @@ var (
 //		Table string
 //		Index string
 //		Key   Key // the row that was refused, or that could not be indexed
-//		Other Key // the row that has the value
+//		Other Key // the row that already has the value
 //	}
 //
 //	// Error names the index and both rows.
@@ -162,10 +162,10 @@ type VersionError = base.VersionError
 //		Err      error         // why no other node responded
 //	}
 //
-//	// Error says how old the copy may be.
+//	// Error says how far behind the replica may be.
 //	func (e *StaleError) Error() string
 //
-//	// Unwrap returns why no other node answered.
+//	// Unwrap returns why no other node responded.
 //	func (e *StaleError) Unwrap() error
 type StaleError = base.StaleError
 

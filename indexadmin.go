@@ -57,9 +57,9 @@ func Resume() IndexOption {
 //
 //	type IndexProgress struct {
 //		Rows    int64 // rows that were checked
-//		Entries int64 // entries whose rows were looked up; a build has none
+//		Entries int64 // entries whose rows were looked up; 0 for a build
 //		Added   int64 // entries that were missing, or had the wrong expiry time
-//		Removed int64 // entries that no row produces
+//		Removed int64 // stale entries, which belong to no row
 //		Changed int64 // rows that UpdateEach has changed, or DeleteEach has deleted
 //	}
 type IndexProgress = indexes.Progress

@@ -23,7 +23,7 @@ const (
 //		Secondary string
 //	}
 //
-//	// Bytes returns the length of both levels together.
+//	// Bytes returns the combined length of the primary and the secondary.
 //	func (k Key) Bytes() int
 //
 //	// Compare returns -1, 0 or +1 as k is ordered before, at or after other.
@@ -44,8 +44,8 @@ const (
 //	// UnmarshalText decodes what MarshalText encoded.
 //	func (k *Key) UnmarshalText(text []byte) (err error)
 //
-//	// Validate returns an error that wraps ErrInvalid or ErrTooLarge if k may not
-//	// name a value.
+//	// Validate returns an error that wraps ErrInvalid or ErrTooLarge if k is not
+//	// a valid key.
 //	func (k Key) Validate() error
 type Key = base.Key
 
@@ -144,9 +144,9 @@ type Item = base.Item
 //	// scan. The zero key leaves r as it is.
 //	func (r Range) After(key Key, reverse bool) Range
 //
-//	// Between narrows a range made by Primary, perhaps narrowed before, to secondaries in
-//	// [from, to). An empty to means the end of the primary. Scans of other ranges that were
-//	// narrowed so give ErrInvalid.
+//	// Between narrows a range made by Primary, which may already be narrowed, to secondaries in
+//	// [from, to). An empty to means the end of the primary. On any other range, it returns a range
+//	// that scans reject with ErrInvalid.
 //	func (r Range) Between(from, to string) Range
 //
 //	// Contains reports whether key lies in r.
@@ -162,7 +162,7 @@ type Item = base.Item
 //	func (r Range) Overlaps(other Range) bool
 //
 //	// Prefix narrows a range made by Primary to the keys whose secondary starts
-//	// with the given string. Scans of other ranges that were narrowed so give ErrInvalid.
+//	// with the given string. On any other range, it returns a range that scans reject with ErrInvalid.
 //	func (r Range) Prefix(secondary string) Range
 //
 //	// SinglePrimary returns the only primary that keys of r can have, if there is

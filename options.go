@@ -497,9 +497,9 @@ type ObserveOptions struct {
 //		CertificateExpiry time.Duration
 //	}
 //
-//	// Faults tells of the fields that cannot be meant, with their values and what is allowed.
+//	// Faults validates the options. It calls tell for each invalid field, with its value and a description of the allowed values.
 //	func (o AlertOptions) Faults(tell func(field string, value any, why string))
 //
-//	// WithDefaults returns the options with what holds for zero, and an infinite limit for never.
+//	// WithDefaults returns the options with zero values replaced by their defaults, and negative thresholds by infinite ones.
 //	func (o AlertOptions) WithDefaults() AlertOptions
 type AlertOptions = base.AlertOptions

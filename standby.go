@@ -227,9 +227,9 @@ type LostQuery struct {
 //		Lineage   string
 //		Version   Version
 //		RequestID RequestID // zero if it had none
-//		// Applied reports that the current primary has applied the request ID since.
+//		// Applied reports that the current primary has since applied a retry with the same request ID.
 //		Applied bool
-//		Changes []Event // puts have the resulting value, also those of adds
+//		Changes []Event // an add appears as a put of the resulting value
 //	}
 type LostTransaction = archivequery.LostTransaction
 

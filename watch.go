@@ -49,13 +49,14 @@ const (
 //		// contains filtered or unexported fields
 //	}
 //
-//	// Cursor returns a URL-safe string from which a watch resumes right behind the event. It is not encrypted.
+//	// Cursor returns a URL-safe string from which a watch resumes right after the event. It is not encrypted.
 //	func (e Event) Cursor() string
 //
-//	// Removes reports whether a key is gone with the event: the key itself, or all of a range, or, with EventReset, all.
+//	// Removes reports whether the event removes key. A deletion or expiry of the key does, as do a range deletion that contains it and an
+//	// EventReset.
 //	func (e Event) Removes(key Key) bool
 //
-//	// WithCursor returns the event with another cursor: for clients and fakes that pass on events of a cache elsewhere.
+//	// WithCursor returns the event with another cursor. It is for clients and fakes that forward the events of a remote cache.
 //	func (e Event) WithCursor(cursor string) Event
 type Event = base.Event
 
