@@ -36,9 +36,10 @@ type RemoteStore interface {
 	Watcher
 }
 
-// Remote adapts a client for use with [Table], [Loader] and [Lock]. They need the same
-// permissions as in a [Session], and cooperate with those of embedded nodes. It returns
-// nil if c is nil.
+// Remote adapts a client for use with [Table], [Loader] and [Lock]. These need the same
+// permissions as in a [Session]. They store the same keys as on an embedded node, so a
+// remote and an embedded Lock of the same name exclude each other, for example. Remote
+// returns nil if c is nil.
 //
 // View and Update return [ErrInvalid]. [Table.Update] uses compare-and-set instead. It
 // returns ErrInvalid for [WithRequestID], because each of its attempts is a separate write.

@@ -28,7 +28,8 @@ type membership struct {
 	Boot      uint64 `json:"boot"` // the boot number, which increases at each start and periodically
 	// Boots are the boot numbers that the catalog may have: see catalog.Boots.
 	Boots []uint64 `json:"boots,omitempty"`
-	// LogMark is the newest mark that was durably written to the Raft log. A log with a lower mark is outdated or was lost.
+	// LogMark is the newest mark that was durably written to the Raft log. A mark is an increasing number, based on the clock in Unix
+	// microseconds, that the node stores both in the log and here. A log with a lower mark is outdated or was lost.
 	LogMark uint64 `json:"log_mark,omitempty"`
 	// Cluster is the cluster ID. It is empty until the node has bootstrapped or joined a cluster.
 	Cluster string `json:"cluster,omitempty"`
@@ -152,7 +153,9 @@ func (m *membership) NextBoot(now time.Time) {
 	m.Boots = m.KnownBoots()
 	m.Boot = max(m.Boot, uint64(max(now.UnixMicro(), 0))) + 1 + rand.Uint64N(bootSpread)
 	m.Boots = append(slices.Clone(m.Boots), m.Boot)
-	if len(m.Boots) > maxBoots { // drop from the middle: the first is in the catalog, and an early one may be, unconfirmed
+	if len(m.Boots) > maxBoots {
+		// Drop a number from the middle. The first number is in the catalog. One of the next few may have replaced it there
+		// without this node having received the confirmation.
 		m.Boots = slices.Delete(m.Boots, maxBoots/2, maxBoots/2+1)
 	}
 }

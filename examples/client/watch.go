@@ -12,11 +12,12 @@ import (
 )
 
 const (
-	// pollWait is the time that a server waits for changes before it answers. After an answer without any the watch says that it
-	// is current, which must come every 10 s.
+	// pollWait is how long a server waits for changes before it responds. After a response without changes, the watch yields
+	// EventCurrent. A watch must yield that event at least every 10 s.
 	pollWait = 5 * time.Second
-	// pollTimeout is how long a server may take beyond pollWait before another one is asked: a process that stands still must not
-	// hold up a watch for long. A server that passes over changes of other keys tells its progress after 5 s at most.
+	// pollTimeout is how long a server may take beyond pollWait before the client tries another server, so that a hung server
+	// does not stall a watch for long. A healthy server stays within it: even while it is busy skipping changes of keys outside
+	// the watched range, it responds with its progress after at most 5 s.
 	pollTimeout = 6 * time.Second
 )
 
@@ -47,22 +48,22 @@ func (c *Client) Watch(ctx context.Context, r Range, opts ...ReadOption) iter.Se
 	}
 }
 
-// watch is one call of Watch.
+// watch is the state of one call of Watch.
 type watch struct {
-	c       *Client
-	ctx     context.Context
-	r       Range
-	read    callopt.ReadRequest
-	cursor  string    // behind what was yielded
-	told    int       // changes
-	current time.Time // of the latest EventCurrent; zero: there is none since the watch began, or began anew
+	c           *Client
+	ctx         context.Context
+	r           Range
+	read        callopt.ReadRequest
+	cursor      string    // where the next poll resumes: just after the last response whose events were all yielded
+	yielded     int       // the number of changes yielded so far, which counts toward the Limit option
+	lastCurrent time.Time // when EventCurrent was last yielded; zero if it has not been since the start or the last EventReset
 }
 
-// changesJSON is the answer of a server to a watch.
+// changesJSON is a server's response to one poll.
 type changesJSON struct {
 	Events     []eventJSON `json:"events"`
 	NextCursor string      `json:"next_cursor"`
-	Current    Version     `json:"current"` // all changes up to it were reported; 0: there may be more
+	Current    Version     `json:"current"` // all changes up to this version were reported; 0 if there may be more
 
 	events []Event
 }
@@ -76,11 +77,11 @@ type eventJSON struct {
 	Previous *itemJSON `json:"previous"`
 }
 
-// poll returns the next changes. A watch that has not been current for a while does not wait for any.
+// poll returns the next changes. If EventCurrent is due, it asks the server to respond at once instead of waiting for changes.
 func (w *watch) poll() (*changesJSON, error) {
-	v := pageOf(w.r, &w.read, w.cursor, w.read.Limit-w.told)
+	v := pageOf(w.r, &w.read, w.cursor, w.read.Limit-w.yielded)
 	q := &request{op: "watch", primary: primaryOfRange(w.r), method: http.MethodGet, longer: pollTimeout}
-	if time.Since(w.current) < pollWait {
+	if time.Since(w.lastCurrent) < pollWait {
 		q.wait = pollWait
 	}
 	v.Set("wait", q.wait.String())
@@ -110,32 +111,32 @@ func (w *watch) poll() (*changesJSON, error) {
 	return &page, nil
 }
 
-// report yields what an answer has, and reports whether the watch goes on.
+// report yields the events of a response, followed by EventCurrent if that is due. It reports whether the watch should continue.
 func (w *watch) report(page *changesJSON, yield func(Event, error) bool) bool {
 	for _, e := range page.events {
 		if w.ctx.Err() != nil {
-			return true // the next poll says so
+			return true // the next poll fails with the context's error, which Watch then yields
 		}
 		if !yield(e, nil) {
 			return false
 		}
 		if e.Kind == EventReset {
-			w.current = time.Time{}
+			w.lastCurrent = time.Time{}
 			continue
 		}
-		if w.told++; w.told == w.read.Limit {
+		if w.yielded++; w.yielded == w.read.Limit {
 			return false
 		}
 	}
 	w.cursor = page.NextCursor
-	if page.Current == 0 || len(page.events) > 0 && time.Since(w.current) < pollWait {
+	if page.Current == 0 || len(page.events) > 0 && time.Since(w.lastCurrent) < pollWait {
 		return true
 	}
-	w.current = time.Now()
+	w.lastCurrent = time.Now()
 	return yield(Event{Kind: EventCurrent, Item: Item{Version: page.Current}}.WithCursor(w.cursor), nil)
 }
 
-// event returns the event that a server has described.
+// event converts the JSON form of an event to an Event.
 func (j *eventJSON) event(keysOnly bool) (e Event, err error) {
 	e.End, e.More = j.End, j.More
 	for e.Kind = EventPut; e.Kind.String() != j.Kind; e.Kind++ {

@@ -11,20 +11,21 @@ import (
 	"github.com/distributedcache/cache"
 )
 
-// progressInterval is the least time before each line of progress.
+// progressInterval is the minimum time before the first line of progress, and between two such lines.
 const progressInterval = time.Second
 
-// A job runs for as long as an operator's request lasts, and reports its progress through the options.
+// A job is a maintenance task that runs within an operator's HTTP request. It must pass opts on to the table operation that it
+// calls, since they set the pace and report the progress.
 type job func(s *store, r *http.Request, opts ...cache.IndexOption) error
 
-// indexed is what the tables of all record types have in common.
+// indexed is the index maintenance API that all tables have, whatever their record type.
 type indexed interface {
 	Build(context.Context, ...cache.IndexOption) error
 	Repair(context.Context, ...cache.IndexOption) (cache.RepairReport, error)
 	Drop(ctx context.Context, index string) error
 }
 
-// onTable returns a job for the table that a request names.
+// onTable returns a job that calls run on the table specified in the request's path.
 func onTable(run func(indexed, *http.Request, []cache.IndexOption) error) job {
 	return func(s *store, r *http.Request, opts ...cache.IndexOption) error {
 		tables := map[string]indexed{"customers": s.customers, "accounts": s.accounts, "payments": s.payments, "holds": s.holds, "outbox": s.outbox}
@@ -60,7 +61,7 @@ func payInterest(s *store, r *http.Request, opts ...cache.IndexOption) error {
 	return s.payInterest(r.Context(), day.Format(time.DateOnly), opts...)
 }
 
-// jobLine is a line of a job's response. The last one has Done or Error.
+// jobLine is one line of a job's response. The last line has Done or Error set.
 type jobLine struct {
 	Rows    int64  `json:"rows"`
 	Entries int64  `json:"entries"`
@@ -75,7 +76,7 @@ func (run job) serve(s *store, w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/jsonl")
 	var line jobLine
 	sent, streaming := time.Now(), false
-	send := func() { // a client that has gone cancels the request's context
+	send := func() { // write errors are ignored, because a client that disconnects cancels the request's context
 		_ = json.NewEncoder(w).Encode(line)
 		_ = http.NewResponseController(w).Flush()
 		sent, streaming = time.Now(), true
@@ -94,7 +95,7 @@ func (run job) serve(s *store, w http.ResponseWriter, r *http.Request) {
 	}
 	if streaming && !line.Done {
 		send()
-		panic(http.ErrAbortHandler) // the status is gone, so only a broken response makes the client fail
+		panic(http.ErrAbortHandler) // status 200 was already sent, so abort the response to make the client see a failure
 	}
 	if !streaming {
 		w.WriteHeader(statusOf(err))
@@ -102,7 +103,7 @@ func (run job) serve(s *store, w http.ResponseWriter, r *http.Request) {
 	send()
 }
 
-// paceOf returns the option for the parameter pace, if the request has it.
+// paceOf returns the cache.Pace option for the query parameter "pace", or nil if the request has no such parameter.
 func paceOf(r *http.Request) ([]cache.IndexOption, error) {
 	text := r.URL.Query().Get("pace")
 	if text == "" {

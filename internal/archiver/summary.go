@@ -36,8 +36,10 @@ type summary struct {
 	Counted   time.Time    `json:"counted"`
 	Conflict  base.Version `json:"conflict,omitempty"` // see progress.conflict
 	PartBytes int64        `json:"part_bytes"`
-	LogTo     base.Version `json:"log_to"` // Log covers the directories before this version
-	Log       logIndex     `json:"log"`
+	// The segments of the log are stored in directories, or buckets, each for a fixed range of versions (see bucketOf). Log indexes
+	// the directories whose ranges lie below LogTo.
+	LogTo base.Version `json:"log_to"`
+	Log   logIndex     `json:"log"`
 	// Requests says how long the primary keeps request IDs. Standbys must keep them equally long.
 	Requests base.RequestLimits `json:"requests,omitzero"`
 }

@@ -9,7 +9,8 @@ var ErrWritten = errors.New("the primary was written after its mark")
 // been deleted, which the versions of the remaining items would not show. The Redis server implements WATCH with it.
 type WriteMark struct {
 	Primary string
-	Ignored Range // a part of the primary whose puts do not count; it must not be empty
+	// Ignored is a range of keys that all have this primary. Puts of keys in the range do not count. The range must not be empty.
+	Ignored Range
 	// Since is the version after which puts count. It stays 0 if the shard cannot record them.
 	Since Version
 	// Written is set once a put after Since has been found.

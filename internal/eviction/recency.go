@@ -107,6 +107,7 @@ func rankOf(used base.Version, hash uint64) uint64 { return uint64(used)<<tagBit
 // tagBits is how many bits of a rank come from the hash.
 const tagBits = 11
 
-// tagOf returns the bits of a rank that come from the hash, and so do not change with use. They nearly always tell a rule's few large
-// candidates apart.
+// tagOf returns the bits of a rank that come from the hash, and so do not change when the candidate is used. A plan uses these
+// tags to recognize the large candidates that it evicts even if they are used meanwhile. A large candidate takes at least
+// 1/largeShare of its rule's size limit, so there are few of them, and their tags are nearly always distinct.
 func tagOf(rank uint64) uint64 { return rank & (1<<tagBits - 1) }

@@ -48,7 +48,7 @@ func (t *Table[T]) replace(tx *Tx, b *binding[T], w base.Write, row base.Item) (
 			return err
 		}
 	}
-	if err := t.checkClosedIndexes(b, &w, row); err != nil {
+	if err := t.checkUnbuiltUniqueIndexes(b, &w, row); err != nil {
 		return err
 	}
 	w.Indexed = b.guarded()
@@ -134,9 +134,9 @@ func (t *Table[T]) create(tx *Tx) (*binding[T], error) {
 	return t.bind(r, nil), nil
 }
 
-// checkClosedIndexes refuses a put that gives its row a new value in a unique index that cannot check it yet (see
+// checkUnbuiltUniqueIndexes refuses a put that gives its row a new value in a unique index that cannot check it yet (see
 // listedIndex.refusesNewValues).
-func (t *Table[T]) checkClosedIndexes(b *binding[T], w *base.Write, row base.Item) error {
+func (t *Table[T]) checkUnbuiltUniqueIndexes(b *binding[T], w *base.Write, row base.Item) error {
 	if len(b.closed) == 0 || w.Kind != base.WritePut {
 		return nil
 	}
@@ -164,7 +164,7 @@ func (t *Table[T]) appendEntryWrites(tx *Tx, writes []base.Write, b *binding[T],
 	if err != nil {
 		return nil, err
 	}
-	stored, err := readAll(tx, appendUniqueKeys(appendUniqueKeys(nil, added), removed))
+	stored, err := readAll(tx, appendUniqueIndexKeys(appendUniqueIndexKeys(nil, added), removed))
 	if err != nil {
 		return nil, err
 	}
@@ -226,7 +226,8 @@ func errNotIndexable(cause error) error {
 	return base.OfKind(base.ErrInvalid, fmt.Errorf("the codec cannot decode what it has encoded: %v", cause))
 }
 
-func appendUniqueKeys[T any](keys []base.Key, all entries[T]) []base.Key {
+// appendUniqueIndexKeys appends to keys the key of each entry that belongs to a unique index.
+func appendUniqueIndexKeys[T any](keys []base.Key, all entries[T]) []base.Key {
 	for _, e := range all {
 		if e.index.Unique {
 			keys = append(keys, e.key)

@@ -8,10 +8,14 @@ import (
 
 // line holds the fields of a record that Verify reads.
 type line struct {
-	Seq                         uint64
-	Time                        time.Time
-	Node, Do, About, Hash, Prev string
-	Head                        uint64
+	Seq   uint64 // the record's sequence number in its node's log
+	Time  time.Time
+	Node  string // the node that wrote the record
+	Do    string // the kind of record: the audited operation, or an event of the log such as doStart
+	About string // details that depend on Do; in a record that attests another node's log, the ID of that node
+	Hash  string // the hash of the record that Head refers to
+	Prev  string // the hash of the previous line
+	Head  uint64 // the sequence number of the last record that this one attests, or that was retired (doRetired)
 }
 
 // parse decodes one line of an audit file. ok is false if it is not a record. prev is its last field: the hash of the previous
@@ -25,8 +29,9 @@ func (l *line) parse(text []byte) (prev []byte, ok bool) {
 	return []byte(l.Prev), err == nil
 }
 
-// isOwn reports whether a line is a start, stop or lost record, which a Log writes by itself.
-func isOwn(text []byte) bool {
+// isLogEvent reports whether a line is a record that a Log writes about itself: that it has started (doStart), has stopped
+// (doStop), or could not write some records (doLost).
+func isLogEvent(text []byte) bool {
 	_, rest, _ := bytes.Cut(text, []byte(`,"do":"`))
 	do, _, _ := bytes.Cut(rest, []byte(`"`))
 	return string(do) == doStart || string(do) == doStop || string(do) == doLost
@@ -37,7 +42,7 @@ func isOwn(text []byte) bool {
 func (l *line) parseFast(text []byte) (prev []byte, ok bool) {
 	const end = len(`,"prev":"`) + 64 + len(`"}`)
 	rest, found := bytes.CutPrefix(text, []byte(`{"seq":`))
-	if !found || len(rest) < end || bytes.Contains(text, []byte(`,"head":`)) || isOwn(text) {
+	if !found || len(rest) < end || bytes.Contains(text, []byte(`,"head":`)) || isLogEvent(text) {
 		return nil, false
 	}
 	tail := rest[len(rest)-end:]

@@ -38,16 +38,16 @@ func decodeRequirements(buf []byte) (requirementsRecord, error) {
 	})
 }
 
-// asked holds the levels that the nodes have declared for one requirement.
-type asked struct {
-	members     []int64
-	replicaless []int64
-	complete    bool // every member has declared its protections
+// declaredLevels holds the levels that the nodes have declared for one requirement.
+type declaredLevels struct {
+	members     []int64 // the levels of the nodes that may hold replicas
+	replicaless []int64 // the levels of the other nodes
+	complete    bool    // every member has declared its protections
 }
 
-// askedBy collects the levels that nodes have declared for one requirement.
-func askedBy(nodes []NodeRecord, which requirement) asked {
-	a := asked{complete: true}
+// collectLevels collects the levels that nodes have declared for one requirement.
+func collectLevels(nodes []NodeRecord, which requirement) declaredLevels {
+	a := declaredLevels{complete: true}
 	for i := range nodes {
 		n := &nodes[i]
 		switch level := n.Protections.levels[which]; {
@@ -65,8 +65,10 @@ func askedBy(nodes []NodeRecord, which requirement) asked {
 
 // adopt returns the level that a requirement should have, given its current level and the nodes' declarations. settled reports
 // whether the nodes agree with the current level, which releases a level that is held.
-func (a *asked) adopt(which requirement, have int64) (level int64, settled bool) {
-	if which == requireRetention || which == requireRequests { // any single node can raise these, since all can comply
+func (a *declaredLevels) adopt(which requirement, have int64) (level int64, settled bool) {
+	if which == requireRetention || which == requireRequests {
+		// These say how long, and how many, request IDs are kept. One node's declaration is enough to raise them, because every
+		// node can keep more request IDs without a change to its configuration.
 		level = slices.Max(slices.Concat([]int64{have}, a.members, a.replicaless))
 		return level, a.complete && level == have
 	}
@@ -86,7 +88,7 @@ func (a *asked) adopt(which requirement, have int64) (level int64, settled bool)
 // adopting returns the record that results from applying adopt to every requirement that is not held.
 func (r requirementsRecord) adopting(nodes []NodeRecord) requirementsRecord {
 	for which := range requirementCount {
-		a := askedBy(nodes, which)
+		a := collectLevels(nodes, which)
 		level, settled := a.adopt(which, r.levels[which])
 		if r.held[which] {
 			r.held[which] = !settled
@@ -223,6 +225,6 @@ func (s *State) MembersAudit() bool {
 
 // NobodyEncrypts reports whether every member has declared that it does not encrypt its data.
 func (s *State) NobodyEncrypts() bool {
-	a := askedBy(s.Participants(), requireEncryption)
+	a := collectLevels(s.Participants(), requireEncryption)
 	return a.complete && slices.Max(a.members) == 0
 }

@@ -46,7 +46,7 @@ func (c *call) connect(ctx context.Context) (err error) {
 		return nil
 	}
 	c.connection = connection{limit: c.timeout}
-	if c.command.long && !c.given["timeout"] {
+	if c.command.longRunning && !c.given["timeout"] {
 		c.limit = math.MaxInt64
 	}
 	if c.token, err = c.readToken(); err != nil {

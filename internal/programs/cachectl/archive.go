@@ -21,7 +21,7 @@ const archivePath = "/api/storage/archive"
 func archiveCommand() command {
 	var own archiveFlags
 	return command{
-		name: "archive", args: "status [URL] | verify URL | base | max-lag suspend|resume", minArgs: 1, maxArgs: 2, long: true, run: own.run, flags: own.define,
+		name: "archive", args: "status [URL] | verify URL | base | max-lag suspend|resume", minArgs: 1, maxArgs: 2, longRunning: true, run: own.run, flags: own.define,
 		short: "Show or verify a continuous backup, or take a base backup",
 		details: "status lists the intervals of time that can be restored. Without URL it asks a server, and also shows the lag.\n" +
 			"It exits with 1 if archiving is off or failing, if nothing can be restored, or if objects are missing.\n" +

@@ -175,7 +175,7 @@ func clusterCommands() []command {
 			"Exits with 2 if the node is unknown.",
 		example: "can-stop node2",
 	}, {
-		name: "drain", args: "NODE", minArgs: 1, maxArgs: 1, long: true, run: drain.run, flags: drain.define,
+		name: "drain", args: "NODE", minArgs: 1, maxArgs: 1, longRunning: true, run: drain.run, flags: drain.define,
 		short:   "Move all replicas off a node",
 		details: "The drain continues if cachectl exits. Use undrain to cancel it.",
 		example: "drain node4 --dry-run\ndrain node2 --leaders-only",
@@ -201,7 +201,7 @@ func clusterCommands() []command {
 		short:   "Transfer the leadership of a shard",
 		example: "leader 3 node2",
 	}, {
-		name: "compare", long: true, run: compare,
+		name: "compare", longRunning: true, run: compare,
 		short:   "Check that all replicas hold the same data",
 		details: "Exits with 1 if any replica differs or was skipped.",
 		example: "compare",
@@ -215,7 +215,7 @@ func backupCommands() []command {
 		restore restoreFlags
 	)
 	return []command{{
-		name: "backup", args: "NAME", minArgs: 1, maxArgs: 1, long: true, run: backup.run, flags: backup.define, suggestFor: []string{"snapshot"},
+		name: "backup", args: "NAME", minArgs: 1, maxArgs: 1, longRunning: true, run: backup.run, flags: backup.define, suggestFor: []string{"snapshot"},
 		short:   "Create a backup",
 		details: "The server that responds writes the backup under its backup root.",
 		example: "backup monday --verify --roles",
@@ -224,7 +224,7 @@ func backupCommands() []command {
 		short:   "List the backups of a server",
 		example: "backups --server node1:8080",
 	}, {
-		name: "verify", args: "NAME", minArgs: 1, maxArgs: 1, long: true, run: verify,
+		name: "verify", args: "NAME", minArgs: 1, maxArgs: 1, longRunning: true, run: verify,
 		short:   "Verify the checksums of a backup",
 		details: "Exits with 1 if the backup is corrupt or does not exist.",
 		example: "verify monday",
@@ -244,20 +244,20 @@ func backupCommands() []command {
 func storageCommands() []command {
 	var check checkFlags
 	return []command{{
-		name: "check", args: "DIR", minArgs: 1, maxArgs: 1, fileArgs: true, long: true, run: check.run, flags: check.define,
+		name: "check", args: "DIR", minArgs: 1, maxArgs: 1, fileArgs: true, longRunning: true, run: check.run, flags: check.define,
 		short:   "Check the data directory of a stopped server",
 		details: "Runs locally and reads all data. Exits with 1 if it finds corruption.",
 		example: "check /var/lib/cache/data",
 	}, {
-		name: "flush", long: true, run: post("/api/storage/flush"),
+		name: "flush", longRunning: true, run: post("/api/storage/flush"),
 		short:   "Flush a server's memtables to disk",
 		example: "flush --server node1:8080",
 	}, {
-		name: "compact", long: true, run: post("/api/storage/compact"),
+		name: "compact", longRunning: true, run: post("/api/storage/compact"),
 		short:   "Compact a server's store to free disk space",
 		example: "compact --server node1:8080",
 	}, {
-		name: "rotate-keys", long: true, run: rotateKeys,
+		name: "rotate-keys", longRunning: true, run: rotateKeys,
 		short:   "Re-encrypt data files with a new key",
 		details: "Rotates every server in --server in turn. Exits with 1 while any node still needs the old master key.",
 		example: "rotate-keys --server node1:8080,node2:8080,node3:8080",

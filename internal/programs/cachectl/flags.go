@@ -60,7 +60,7 @@ func parsedFlag(fs *pflag.FlagSet, to *string, name, usage string, parse func(st
 // withDrillFlag adds --drill to commands that read or write keys.
 func withDrillFlag(commands []command) []command {
 	for i := range commands {
-		commands[i].usesKeys = true
+		commands[i].usesCacheKeys = true
 	}
 	return commands
 }

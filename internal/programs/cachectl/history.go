@@ -33,7 +33,7 @@ type historyFlags struct {
 func historyCommand() command {
 	var own historyFlags
 	return command{
-		name: "history", args: "URL PRIMARY [SECONDARY]", minArgs: 2, maxArgs: 3, long: true, run: own.run,
+		name: "history", args: "URL PRIMARY [SECONDARY]", minArgs: 2, maxArgs: 3, longRunning: true, run: own.run,
 		short: "Show the past values of a key from an archive",
 		details: "Prints the items at --from, and each change up to --to. Without SECONDARY, it covers all keys of PRIMARY.\n" +
 			"With --json, each line is an object, and one of kind \"current\" follows the initial items.\n" +

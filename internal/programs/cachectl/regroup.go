@@ -8,7 +8,7 @@ import (
 
 func regroupCommand() command {
 	return command{
-		name: "regroup", args: "GROUPS", minArgs: 1, maxArgs: 1, long: true, run: regroup,
+		name: "regroup", args: "GROUPS", minArgs: 1, maxArgs: 1, longRunning: true, run: regroup,
 		short:   "Set the number of Raft groups",
 		details: "More groups help when one leader is the bottleneck. With 0, the default, the cluster chooses the number.",
 		example: "regroup 4\nregroup 0",

@@ -18,16 +18,16 @@ type command struct {
 	name, args       string
 	short, details   string
 	example          string                  // command lines, without the leading "cachectl"
-	suggestFor       []string                // names that other tools use for it
-	minArgs, maxArgs int                     // maxArgs -1 is any number
-	fileArgs         bool                    // the shell completes its arguments as file names
-	long             bool                    // it has no time limit unless --timeout is given
-	usesKeys         bool                    // it has --drill
-	flags            func(fs *pflag.FlagSet) // binds its own flags to the value whose method run is
+	suggestFor       []string                // names that other tools use for the command; typing one suggests this command
+	minArgs, maxArgs int                     // bounds on the number of arguments; a maxArgs of -1 means no limit
+	fileArgs         bool                    // the shell completes the arguments as file names
+	longRunning      bool                    // the command has no time limit unless --timeout is given
+	usesCacheKeys    bool                    // the command reads or writes cache keys, and therefore accepts --drill
+	flags            func(fs *pflag.FlagSet) // defines the command's own flags, bound to variables that run reads; may be nil
 	run              func(ctx context.Context, c *call, args []string) error
 }
 
-// group is a section of the help.
+// group is a titled section of the command list in the help.
 type group struct {
 	title    string
 	commands []command
@@ -40,7 +40,7 @@ type call struct {
 	out     *output // results only
 	errors  *output // errors and progress
 	command *command
-	applied bool         // a write of keys succeeded, even if its output is lost
+	applied bool         // a write to the cache succeeded, even if its result could not be printed
 	changed *atomic.Bool // a server accepted a request other than a read; shared by copies of the call
 	connection
 
@@ -53,7 +53,7 @@ type call struct {
 	json       bool
 	timeout    time.Duration
 
-	drill bool            // the keys are those of a site in a drill
+	drill bool            // --drill: the command is meant for a site in a disaster recovery drill, and other sites refuse it
 	given map[string]bool // the flags on the command line, even those set to their default
 }
 
@@ -188,7 +188,7 @@ func (c *call) newCommand(spec *command) *cobra.Command {
 	if spec.flags != nil {
 		spec.flags(cmd.Flags())
 	}
-	if spec.usesKeys {
+	if spec.usesCacheKeys {
 		cmd.Flags().BoolVar(&c.drill, "drill", false, "use a site that is in a drill; any other site refuses the command")
 	}
 	return cmd

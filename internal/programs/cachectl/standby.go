@@ -56,7 +56,7 @@ func standbyActions() map[string][]string {
 func standbyCommand() command {
 	var own standbyFlags
 	return command{
-		name: "standby", args: "status | switchover | demote | promote | lost URL [URL]", minArgs: 1, maxArgs: 3, long: true, run: own.run,
+		name: "standby", args: "status | switchover | demote | promote | lost URL [URL]", minArgs: 1, maxArgs: 3, longRunning: true, run: own.run,
 		suggestFor: []string{"promote", "demote", "failover", "switchover"},
 		short:      "Show or change the role of a site",
 		details: "List the servers of only one site in --server. Changes are safe to repeat, and continue if cachectl exits.\n\n" +

@@ -136,18 +136,18 @@ func (s *Server) endsKey(f *feed, event cache.Event) bool {
 	case collection.IsPage(key.Secondary):
 		return false
 	case event.Kind == cache.EventPut:
-		f.reported.remove(key.Primary)
+		f.reportedGone.remove(key.Primary)
 		return false
 	case event.Kind != cache.EventDelete && event.Kind != cache.EventExpire:
 		return false
-	case key.Primary == f.examined.Key.Primary && event.Item.Version == f.examined.Version:
+	case key.Primary == f.lastRemoval.Key.Primary && event.Item.Version == f.lastRemoval.Version:
 		return false
 	}
-	f.examined = event.Item
+	f.lastRemoval = event.Item
 	if key.Secondary == "" {
 		return true
 	}
-	if _, reported := f.reported.get(key.Primary); reported {
+	if _, reported := f.reportedGone.get(key.Primary); reported {
 		return false
 	}
 	ctx, cancel := s.timeout()
@@ -156,7 +156,7 @@ func (s *Server) endsKey(f *feed, event cache.Event) bool {
 	if t.exists(key.Primary) || t.err != nil {
 		return false
 	}
-	f.reported.put(key.Primary, struct{}{}, len(key.Primary))
+	f.reportedGone.put(key.Primary, struct{}{}, len(key.Primary))
 	return true
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// publishPrimary carries messages between servers. PUBLISH puts an item there that expires at
-// once, so watches see it and scans do not.
+// publishPrimary is the primary that carries messages between servers. PUBLISH puts an item there that expires immediately, so
+// watches see the item and scans do not.
 const publishPrimary = "\x00publish"
 
 // feedLinger is how often a feed checks that it still has subscribers.
@@ -38,7 +38,7 @@ func (t topic) keys() cache.Range {
 	return cache.Primary(t.name)
 }
 
-// check returns an error that says what to grant, unless the session has a permission on the topic.
+// check returns nil if the session has the permission need on the topic. A permission error explains what to grant.
 func (t topic) check(ctx context.Context, session *cache.Session, need cache.Access) error {
 	err := check(ctx, session, need, t.keys())
 	if !errors.Is(err, cache.ErrPermission) {
@@ -58,37 +58,42 @@ func (t topic) check(ctx context.Context, session *cache.Session, need cache.Acc
 // subscriber is the state of a connection at the time it subscribed, for use by other goroutines.
 type subscriber struct {
 	session *cache.Session
-	since   cache.Version // messages up to this one were published before the subscription
+	since   cache.Version // messages up to this version were published before the subscription
 }
 
 // hub holds the subscriptions of one port.
 type hub struct {
 	opts      *Options
 	published atomic.Uint64 // the newest version that this server has published
-	stored    atomic.Int64  // bytes of the messages in outboxes
+	stored    atomic.Int64  // total bytes of the messages queued in outboxes
 
 	mu       sync.Mutex // protects the fields below
 	outboxes map[*outbox]bool
 	channels map[string]map[*outbox]subscriber
 	patterns map[string]map[*outbox]subscriber
-	sources  map[topic]cache.Range // the result of source for each of those
-	feeds    map[cache.Range]*feed // by source
-	pins     int                   // subscriptions in progress, which keep the watches running
-	changed  map[topic]bool        // since takeChanged; nil until startSharing
-	changes  chan struct{}         // holds a token after a change
+	sources  map[topic]cache.Range // caches topic.source for each topic in channels and patterns
+	feeds    map[cache.Range]*feed // the running feeds, by the range that they watch
+	pins     int                   // the number of subscriptions being set up; while it is positive, unused feeds keep running
+	changed  map[topic]bool        // topics whose subscribers changed since the last takeChanged; nil until startSharing
+	changes  chan struct{}         // signals that a topic was added to changed
 }
 
-// feed is a running watch: of publishPrimary for messages, or of databases for notifications.
+// feed is a running watch. It watches either publishPrimary, for published messages, or the keys of Redis databases, for keyspace
+// notifications.
 type feed struct {
 	source cache.Range
 	roles  roleFilter
-	ready  chan struct{} // closed when the watch has begun or failed to
+	ready  chan struct{} // closed when the watch has started or has failed to start
 	err    error
 
 	progress feedProgress
 
-	examined cache.Item                    // of the latest removal, so that a transaction's other ones are skipped
-	reported *boundedMap[string, struct{}] // hashes that have ended, until they are written again
+	// lastRemoval is the item of the latest delete or expiry event that endsKey has examined. Further removals with the same primary
+	// and version belong to the same transaction, and are skipped.
+	lastRemoval cache.Item
+	// reportedGone holds the primaries of the Redis hashes whose removal has been reported to subscribers, so that it is not
+	// reported again for each field. A put to a hash deletes its entry.
+	reportedGone *boundedMap[string, struct{}]
 }
 
 func newHub(opts *Options) *hub {
@@ -123,7 +128,7 @@ func (h *hub) receivers(channel string) int {
 	return n
 }
 
-// awaitFeed starts the watch if necessary and waits until it has begun. The caller must hold a pin.
+// awaitFeed starts the feed for source if necessary, and waits until its watch has started. The caller must have called hub.pin.
 func (s *Server) awaitFeed(ctx context.Context, source cache.Range) error {
 	h := s.channels
 	h.mu.Lock()
@@ -131,7 +136,7 @@ func (s *Server) awaitFeed(ctx context.Context, source cache.Range) error {
 	if f == nil {
 		f = &feed{source: source, ready: make(chan struct{})}
 		f.progress.round = make(chan struct{}, 1)
-		f.reported = newBoundedMap[string, struct{}](maxReportedBytes, reportedLifetime)
+		f.reportedGone = newBoundedMap[string, struct{}](maxReportedBytes, reportedLifetime)
 		h.feeds[source] = f
 		s.workers.Go(func() { s.runFeed(f) })
 	}
@@ -144,7 +149,7 @@ func (s *Server) awaitFeed(ctx context.Context, source cache.Range) error {
 	}
 }
 
-// runFeed delivers the messages of all servers, until nobody subscribes or the server stops.
+// runFeed delivers a feed's messages or notifications to the local subscribers, until none is left or the server stops.
 func (s *Server) runFeed(f *feed) {
 	h, cursor, begun := s.channels, "", false
 	notifies, checked := f.source != cache.Primary(publishPrimary), time.Now()
@@ -168,10 +173,10 @@ func (s *Server) runFeed(f *feed) {
 				return
 			case errors.Is(err, cache.ErrStandby):
 				h.forgetFeed(f)
-				s.dismissClients() // also if the demotion is too brief for monitor to see
+				s.dismissClients() // the site has become a standby, possibly too briefly for monitor to notice
 				return
 			case errors.Is(err, cache.ErrTooOld):
-				cursor = "" // delivery is at most once
+				cursor = "" // skip the missed messages, since delivery is at most once
 				continue
 			case err != nil:
 				s.log.Debug("the watch for Redis messages was interrupted", "error", err)
@@ -192,7 +197,7 @@ func (s *Server) runFeed(f *feed) {
 	}
 }
 
-// pin keeps the watch running until the result is called.
+// pin keeps all feeds running, even those without subscribers, until unpin is called.
 func (h *hub) pin() (unpin func()) {
 	add := func(n int) {
 		h.mu.Lock()
@@ -210,7 +215,7 @@ func (h *hub) forgetFeed(f *feed) {
 	delete(h.feeds, f.source)
 }
 
-// dropFeed forgets the watch if it has failed or has no subscribers, and reports whether it did.
+// dropFeed removes the feed from the hub if it has failed or has no subscribers, and reports whether the feed is gone.
 func (h *hub) dropFeed(f *feed) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

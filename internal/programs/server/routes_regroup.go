@@ -5,7 +5,8 @@ import (
 	"net/http"
 )
 
-// regroup answers POST /api/cluster/regroup once the shards are in that many Raft groups.
+// regroup handles POST /api/cluster/regroup. It distributes the shards over the number of Raft groups in the request's "groups"
+// field, and responds when that is complete.
 func (s *server) regroup(ctx context.Context, r *http.Request, in *struct {
 	Groups *int `json:"groups"`
 }) (any, error) {

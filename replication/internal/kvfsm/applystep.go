@@ -225,7 +225,7 @@ func (m *Machine) commitPrepared(b *storage.Batch, t *txnLocks, commit *logentry
 	if now := m.Clock(); at > now {
 		m.clock.Store(uint64(at))
 	} else {
-		m.watermark.lag(at, m.tick(0))
+		m.watermark.recordLateCommit(at, m.tick(0))
 	}
 	res.Version = at
 	m.applyGuards(b, t.cmd)

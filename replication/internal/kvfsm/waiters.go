@@ -18,8 +18,8 @@ const (
 	// precedenceDuration is how long after its last refusal a command is still expected to be retried.
 	precedenceDuration = 500 * time.Millisecond
 	// briefPrecedence replaces precedenceDuration for a small transaction, such as a payment, unless its retries have been further
-	// apart. Such a transaction may never return in the same form. It may switch to shared adds, change its anchor, or queue
-	// behind the very transactions that give way to it.
+	// apart. Such a transaction may never be retried as the same command. It may switch to shared adds (adds under a lock that several
+	// transactions hold at once), change its anchor, or queue behind the very transactions that give way to it.
 	briefPrecedence = 60 * time.Millisecond
 	// maxWaiters bounds the keys and ranges for which a group tracks refused commands.
 	maxWaiters = 256
@@ -41,6 +41,9 @@ type waiters struct {
 }
 
 // waiter represents all refused commands that have the same wanted value.
+//
+// A waiter may be blocked by a claim: the locks that an Update takes on its keys after repeated conflicts, and holds while its
+// function runs again. See "Claims" in replication/WAITING.md.
 type waiter struct {
 	wanted
 	behindView  bool          // the blocking locks belong to a View or a claim
@@ -101,9 +104,11 @@ func (w waiter) hinderedBy(cmd *logentry.Command) bool {
 	case logentry.StepLockReads:
 		return w.conflictsWith(cmd)
 	case logentry.StepPrepare:
-		// A prepare is exempt in three cases. The waiter is blocked by a View, which lasts so long that giving way would not
-		// help. Or the prepare commits a claim, and so has already waited. Or the waiter is younger, and may be giving way to it
-		// on another shard.
+		// A prepare need not give way in three cases:
+		//   - The waiter is blocked by a View or a claim, which lasts so long that giving way would not help.
+		//   - The prepare commits an Update that holds a claim, and so has already waited.
+		//   - The waiter's transaction is no older than the prepare's, judging by their deadlines. The waiter may then be giving way
+		//     to the prepare's transaction on another shard.
 		exempt := w.behindView || !cmd.Claim.IsZero() || cmd.Step.Deadline <= w.deadline
 		return !exempt && w.conflictsWith(cmd)
 	}

@@ -12,8 +12,8 @@ import (
 // been removed. So it is enough to track the highest version among all removed keys. Removing older keys, or keys that expire
 // long after they were written, does not invalidate any reader.
 type watermark struct {
-	removed atomic.Uint64 // no removed key had a version above this
-	lags    [2]lag        // for the current lagPeriod, and for all earlier ones
+	removed atomic.Uint64  // no removed key had a version above this
+	lags    [2]lateCommits // the late commits of the current lagPeriod, and those of all earlier periods
 	// For queries about one key, removed is split into anyKey, for removals whose keys are unknown, and byKey, by the hash of
 	// the key.
 	anyKey atomic.Uint64
@@ -34,16 +34,16 @@ func (k *keyMarks) of(key base.Key) *atomic.Uint64 {
 	return &k.marks[maphash.Comparable(k.seed, key)%uint64(len(k.marks))]
 }
 
-// lag describes late commits. A prepared transaction can be applied when the shard's clock is already past its version, so its
-// keys become visible later than their version suggests. by is the largest such difference, and until is the clock at the latest
-// such commit.
-type lag struct {
+// lateCommits summarizes the late commits of a period. A prepared transaction can be applied when the shard's clock is already past
+// its version, so its keys become visible later than their version suggests. by is the largest such lag, and until is the clock at
+// the latest such commit.
+type lateCommits struct {
 	by, until uint64
-	since     uint64 // start of the period that this lag covers
+	since     uint64 // the clock at the start of the period
 }
 
-// lagPeriod is the time, in microseconds, after which a new lag is started. The old lag then has no effect on keys that are
-// written later.
+// lagPeriod is the length, in microseconds, of the period that one lateCommits value covers. The first late commit after that
+// starts a new period, so that one large lag does not keep inflating the watermark for keys that are written later.
 const lagPeriod = 60e6
 
 // open initializes the watermark of a shard that was just loaded. Earlier removals are unknown, so it assumes the worst case.
@@ -52,12 +52,12 @@ func (w *watermark) open(clock base.Version) {
 	w.anyKey.Store(uint64(clock))
 }
 
-// lag records that a transaction's writes were applied with a version that the clock had already passed.
-func (w *watermark) lag(version, clock base.Version) {
+// recordLateCommit records that a transaction's writes were applied with a version that the clock had already passed.
+func (w *watermark) recordLateCommit(version, clock base.Version) {
 	now, l := uint64(clock), &w.lags[0]
 	if now-l.since > lagPeriod {
 		w.lags[1].by, w.lags[1].until = max(w.lags[1].by, l.by), l.until
-		*l = lag{since: now}
+		*l = lateCommits{since: now}
 	}
 	l.by, l.until = max(l.by, now-uint64(version)), now
 }
@@ -82,8 +82,9 @@ func (w *watermark) raise(mark *atomic.Uint64, version base.Version) {
 	w.removed.Store(max(w.removed.Load(), newest))
 }
 
-// DeleteWatermark returns a mark for the reads that follow the call. A key that they find absent has not been created and
-// removed again as long as NewestDeleted, on any replica, does not exceed the mark.
+// DeleteWatermark is a getter that deletes nothing. It returns the shard's visible clock, as the threshold against which a reader
+// later checks for deletions. If reads after this call find a key absent, the key has not been created and removed again as long
+// as NewestDeleted, on any replica, does not exceed the returned version.
 func (m *Machine) DeleteWatermark() base.Version { return m.VisibleClock() }
 
 // NewestDeleted returns an upper bound for the versions at which the removed keys had been written.

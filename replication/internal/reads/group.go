@@ -21,7 +21,8 @@ type Group struct {
 
 	node  *Node
 	lease groupLease
-	// confirmedRemotely is when another node last confirmed a round, as a value of contact.now, or 0. See servesRemotely.
+	// confirmedRemotely is when another node last confirmed a round, or 0 if none has. It counts nanoseconds on the monotonic clock
+	// since a fixed local start time (contact.epoch, in contact.go). See servesRemotely.
 	confirmedRemotely atomic.Int64
 
 	mu           sync.Mutex // protects what follows

@@ -12,7 +12,8 @@ const (
 	headerBytes = 35
 )
 
-// header is the fixed-size start of a record in a ring. The primary, the secondary and the value follow it. Its layout is:
+// header is the fixed-size start of a record in a ring's byte queue. The primary, the secondary and the value follow it. Its
+// layout is:
 //
 //	version u64 | expiry u64 | hash u64 | value length u32 | primary length, secondary length, shard u16 | live u8
 type header [headerBytes]byte
@@ -60,8 +61,8 @@ func (h *header) size() int {
 	return headerBytes + h.primaryBytes() + h.secondaryBytes() + h.valueBytes()
 }
 
-// header reads the header of a record and advances the cursor. The result points into the queue, unless the header spans two pages.
-// In that case it is a copy in buffer.
+// header reads the header of a record and advances the cursor. The result points into the byte queue in which the ring stores its
+// records, unless the header spans two of the queue's pages. In that case it is a copy in buffer.
 func (c *cursor) header(buffer *header) *header {
 	if len(c.rest) < headerBytes {
 		c.read(buffer[:])

@@ -198,7 +198,7 @@ func (k *Keys) AllowPlaintext(ctx context.Context) error {
 func (k *Keys) Rekey(ctx context.Context, dir string) error {
 	keys, lacking := k.Current(ctx)
 	for _, node := range slices.Sorted(maps.Keys(lacking)) {
-		if why := lacking[node]; isSilent(why) {
+		if why := lacking[node]; meansUnresponsive(why) {
 			return fmt.Errorf("%w: the backup would lose the master key of node %s: %s; nothing was changed. Retry when the node responds, or remove it",
 				base.ErrUnavailable, node, why)
 		}

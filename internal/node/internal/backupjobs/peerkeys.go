@@ -31,7 +31,9 @@ const (
 	maxAwaitingBackups = 256
 )
 
-func isSilent(reason string) bool { return reason == nodeSilent || reason == providerSilent }
+// meansUnresponsive reports whether the reason for which a node's key is missing is that the node, or its key provider, did not
+// respond.
+func meansUnresponsive(reason string) bool { return reason == nodeSilent || reason == providerSilent }
 
 // rememberKeys stores the result of Current in the journal. It keeps the last known key of an unresponsive node, and drops the
 // keys of former members.
@@ -42,7 +44,7 @@ func (k *Keys) rememberKeys(current map[string]*cryptfs.Recipient, lacking map[s
 		for node, reason := range lacking {
 			key, known := s.Last[node]
 			switch {
-			case !isSilent(reason):
+			case !meansUnresponsive(reason):
 				last[node] = nil
 			case known:
 				last[node] = key

@@ -60,7 +60,7 @@ func Start[Q, A any](name string, config any, stderr io.Writer, within ...string
 		return nil, err
 	}
 	answers, stdout := io.Pipe()
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay, cmd.SysProcAttr = stdout, stderr, stdoutDelay, ownGroup()
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay, cmd.SysProcAttr = stdout, stderr, stdoutDelay, ownProcessGroup()
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

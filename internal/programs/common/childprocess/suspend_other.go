@@ -7,11 +7,12 @@ import (
 	"syscall"
 )
 
-// ownGroup is for systems with Suspend.
-func ownGroup() *syscall.SysProcAttr { return nil }
+// ownProcessGroup returns nil, the default process attributes. A child needs its own process group only on Unix, where it can be
+// suspended.
+func ownProcessGroup() *syscall.SysProcAttr { return nil }
 
-// Suspend is not known on this system.
+// Suspend returns errors.ErrUnsupported on this operating system.
 func (p *Process[Q, A]) Suspend() error { return errors.ErrUnsupported }
 
-// Resume is not known on this system.
+// Resume returns errors.ErrUnsupported on this operating system.
 func (p *Process[Q, A]) Resume() error { return errors.ErrUnsupported }

@@ -4,11 +4,12 @@ package childprocess
 
 import "syscall"
 
-// ownGroup has the system end a suspended process whose parent has ended: alone in its group it gets SIGHUP and SIGCONT.
-func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
+// ownProcessGroup returns attributes that start a child in its own process group. If the parent exits while the child is
+// suspended, the kernel then sends the child SIGHUP and SIGCONT, which terminates it.
+func ownProcessGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// Suspend stops the process until Resume. Meanwhile it answers nothing.
+// Suspend pauses the process until Resume is called. A suspended process does not respond to requests.
 func (p *Process[Q, A]) Suspend() error { return p.cmd.Process.Signal(syscall.SIGSTOP) }
 
-// Resume has a suspended process go on.
+// Resume lets a suspended process continue.
 func (p *Process[Q, A]) Resume() error { return p.cmd.Process.Signal(syscall.SIGCONT) }

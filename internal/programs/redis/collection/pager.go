@@ -5,24 +5,24 @@ import (
 	"fmt"
 )
 
-// pager holds the pages that a collection has read or changed. Its first error sticks.
+// pager holds the pages that a collection has read or changed. It keeps its first error in err, and reads no more pages after that.
 type pager struct {
 	opts       Options
 	kind       Kind
 	generation Generation
-	lastPage   uint64 // numbers are not reused
-	lastStored uint64 // lastPage in the stored header
+	lastPage   uint64 // the highest page number allocated so far; numbers are not reused
+	lastStored uint64 // the value of lastPage in the stored header
 	pages      map[uint64]page
-	held       int // see Options.Account
+	held       int // bytes of memory charged for the pages that were read; see Options.Account
 	err        error
 }
 
-// page is a node or a large value. With neither, it has been freed.
+// page holds either a tree node or a large value. A page with neither has been freed.
 type page struct {
 	node  *node
 	value []byte
 	dirty bool
-	bytes int // of memory, if it is as it was read
+	bytes int // the memory charged for the page when it was read; 0 for a new or changed page
 }
 
 func (p *pager) corrupt(format string, args ...any) {
@@ -64,8 +64,8 @@ func (p *pager) read(number uint64) (value []byte) {
 	return value
 }
 
-// child returns child i of a branch, or nil after an error. An attempt of a transaction can read pages
-// of different moments, so even an intact store can return a child that does not match its parent.
+// child returns child i of a branch, or nil after an error. The reads of a transaction attempt need not come from one snapshot,
+// so after a concurrent write even an intact store can return a child that does not match its parent.
 func (p *pager) child(parent *node, i int) *node {
 	e := &parent.entries[i]
 	content, known := p.pages[e.child]
@@ -86,7 +86,7 @@ func (p *pager) child(parent *node, i int) *node {
 	return content.node
 }
 
-// edit is child for a caller that changes the node.
+// edit is like child, but marks the page as dirty, because the caller will change the node.
 func (p *pager) edit(parent *node, i int) *node {
 	n := p.child(parent, i)
 	p.keep(parent.entries[i].child, page{node: n, dirty: true})
@@ -108,7 +108,8 @@ func (p *pager) account(bytes int) {
 	}
 }
 
-// newKey returns the key for an element, with a copy of its value. A value of more than inline bytes gets its own page.
+// newKey returns the tree key for an element, with a copy of its value. A value longer than inline bytes gets its own page, and
+// the tree key holds only a prefix of it.
 func (p *pager) newKey(e Element, inline int) key {
 	e.Value = bytes.Clone(e.Value)
 	if len(e.Value) <= inline {
@@ -117,7 +118,8 @@ func (p *pager) newKey(e Element, inline int) key {
 	return key{data: e.Value[:p.opts.prefixBytes()], score: e.Score, large: p.allocate(page{value: e.Value})}
 }
 
-// element returns all of a key.
+// element returns the element that the tree key k stands for. If k holds only a prefix of a large value, element loads the full
+// value from its page.
 func (p *pager) element(k key) Element {
 	if k.large == 0 {
 		return Element{k.data, k.score}
@@ -135,7 +137,8 @@ func (p *pager) element(k key) Element {
 	return Element{content.value, k.score}
 }
 
-// compareValue orders the value of k and another. It reads a large value only if its prefix does not decide.
+// compareValue compares the value of k with value, like bytes.Compare. It loads a large value only if its prefix does not decide
+// the order.
 func (p *pager) compareValue(k key, value []byte) int {
 	if k.large != 0 && bytes.HasPrefix(value, k.data) {
 		return bytes.Compare(p.element(k).Value, value)

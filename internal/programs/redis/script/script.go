@@ -1,4 +1,4 @@
-// Package script runs Redis Lua scripts in a sandbox, with the results that Redis gives.
+// Package script runs Redis Lua scripts in a sandbox, with the same results as Redis.
 //
 // gopher-lua parses a script, and this package compiles the syntax tree into Go closures. DESIGN.md
 // explains why it does not use gopher-lua's virtual machine.
@@ -28,7 +28,8 @@ const (
 	// MaxSource bounds a script's source. The largest scripts of common libraries have about 30 KiB.
 	MaxSource = 256 << 10
 
-	// maxIdleStack bounds the values and frames that an idle machine keeps room for, and clears after each run.
+	// maxIdleStack bounds the capacity of the value and call stacks that a machine (an interpreter instance) keeps between runs. It
+	// thereby also bounds the work of clearing them after each run.
 	maxIdleStack = 256
 
 	chunkName = "user_script"
@@ -43,7 +44,7 @@ type Program struct {
 	main *function
 }
 
-// Digest returns the name that Redis gives to a script.
+// Digest returns the SHA-1 digest in hexadecimal, by which Redis identifies a script.
 func Digest(source []byte) string {
 	sum := sha1.Sum(source)
 	return hex.EncodeToString(sum[:])
@@ -54,7 +55,7 @@ func Compile(source []byte) (p *Program, err error) {
 	if len(source) > MaxSource {
 		return nil, fmt.Errorf("script has %d bytes, the limit is %d", len(source), MaxSource)
 	}
-	defer func() { // the compiler panics with its errors
+	defer func() { // the compiler reports errors by panicking
 		if cause := recover(); cause != nil {
 			p, err = nil, panicError(cause)
 		}
@@ -81,9 +82,10 @@ type Caller func(args [][]byte) (proto.Value, error)
 // Host connects a run to its server.
 type Host struct {
 	Call Caller
-	// Reserve, if not nil, is asked before the run allocates more bytes. An error ends the script.
+	// Reserve, if not nil, is called before the run allocates more bytes. An error aborts the script.
 	Reserve func(bytes int) error
-	// Unsupported, if not nil, is told the error of a script that has failed where Redis would have continued.
+	// Unsupported, if not nil, is called with the error text when a script fails on something that Redis supports and this package
+	// does not.
 	Unsupported func(reason string)
 	// Bulk raises the limits of time and memory, for a script that is known to use thousands of keys.
 	Bulk bool
@@ -97,8 +99,8 @@ type Engine struct {
 	idle sync.Pool // of *machine
 }
 
-// Run executes p. An error raised by the script is returned as an error reply. The error result
-// is one of the host, or wraps ErrLimit.
+// Run executes p. An error raised by the script is returned as an error reply, with a nil error. A non-nil error either was
+// returned by host.Call or host.Reserve, or wraps ErrLimit.
 func (e *Engine) Run(p *Program, keys, args [][]byte, host Host) (proto.Value, error) {
 	m, _ := e.idle.Get().(*machine)
 	if m == nil {
@@ -107,7 +109,7 @@ func (e *Engine) Run(p *Program, keys, args [][]byte, host Host) (proto.Value, e
 	m.run = run{host: host, began: time.Now()}
 	m.timer.Reset(maxTime)
 	reply, err := m.execute(p, keys, args)
-	if m.timer.Stop() { // otherwise it may still set m.expired
+	if m.timer.Stop() { // a machine whose timer has fired is not reused, because the timer may still set m.expired
 		m.reset()
 		e.idle.Put(m)
 	}
