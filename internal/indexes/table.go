@@ -57,11 +57,11 @@ func New[T any](s Schema[T]) (*Table[T], error) {
 // binding is a table's record, matched with the program's functions for its indexes. It is immutable, except for checked.
 type binding[T any] struct {
 	*record
-	encoded  []byte
-	live     []liveIndex[T] // the declared indexes that are building or ready
-	closed   []liveIndex[T] // the unique indexes that refuse new values
-	unlisted []*Index[T]    // the indexes that the program declares and the record lacks
-	mismatch error          // not nil if the record has an index that the program does not declare
+	encoded       []byte
+	live          []liveIndex[T] // the declared indexes that are building or ready
+	unbuiltUnique []liveIndex[T] // the unique indexes that refuse new values
+	unlisted      []*Index[T]    // the indexes that the program declares and the record lacks
+	mismatch      error          // not nil if the record has an index that the program does not declare
 	// checked is the newest version of the record for which the program's functions have passed their check.
 	checked atomic.Uint64
 }
@@ -92,7 +92,7 @@ func (t *Table[T]) bind(r *record, encoded []byte) *binding[T] {
 			b.live = append(b.live, index)
 		}
 		if listed.refusesNewValues() {
-			b.closed = append(b.closed, index)
+			b.unbuiltUnique = append(b.unbuiltUnique, index)
 		}
 	}
 	for i := range t.Indexes {

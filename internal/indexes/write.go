@@ -137,16 +137,16 @@ func (t *Table[T]) create(tx *Tx) (*binding[T], error) {
 // checkUnbuiltUniqueIndexes refuses a put that gives its row a new value in a unique index that cannot check it yet (see
 // listedIndex.refusesNewValues).
 func (t *Table[T]) checkUnbuiltUniqueIndexes(b *binding[T], w *base.Write, row base.Item) error {
-	if len(b.closed) == 0 || w.Kind != base.WritePut {
+	if len(b.unbuiltUnique) == 0 || w.Kind != base.WritePut {
 		return nil
 	}
-	after, err := t.entriesOf(b.closed, w.Key, w.Value)
+	after, err := t.entriesOf(b.unbuiltUnique, w.Key, w.Value)
 	if err != nil {
 		return errNotIndexable(err)
 	}
 	var before entries[T]
 	if row.Exists() {
-		before, _ = t.entriesOf(b.closed, w.Key, row.Value) // a row that cannot be decoded has no values
+		before, _ = t.entriesOf(b.unbuiltUnique, w.Key, row.Value) // a row that cannot be decoded has no values
 	}
 	for _, e := range after {
 		if !before.has(e.key) {
