@@ -121,10 +121,23 @@ func (c Coordinator) runAttempts(ctx context.Context, txn *logentry.Txn, kind lo
 		if blocked == nil {
 			return err
 		}
+		if err := c.checkBulkDeadline(txn, blocked, deadline); err != nil {
+			return err
+		}
 		if err := c.ResolveConflict(ctx, blocked.shard, blocked.by, &conflicts); err != nil {
 			return err
 		}
 	}
+}
+
+// checkBulkDeadline returns an error if the prepares of a bulk transaction have outlasted its deadline. A retry would take as long,
+// and each attempt stalls all other calls of its Raft groups.
+func (c Coordinator) checkBulkDeadline(txn *logentry.Txn, blocked *conflict, deadline base.Version) error {
+	missedDeadline := blocked.by == (logentry.Owner{}) && base.VersionAt(c.Now()) > deadline
+	if !missedDeadline || txn.Writes() <= base.HardMaxBatchOps {
+		return nil
+	}
+	return NotApplied(fmt.Errorf("%w: the cluster could not lock %d keys in time, so nothing was applied", base.ErrTooLarge, txn.Writes()))
 }
 
 // needsTurn reports whether a transaction should wait for its turn before the next attempt. One with a claim must not: it holds locks.

@@ -2,6 +2,7 @@ package inflight
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"testing"
@@ -154,6 +155,48 @@ func TestLockTimeoutFollowsTheSlowestShard(t *testing.T) {
 		err := c.Apply(testkit.Context(t), onTwo(base.RequestID{}, base.Cond{}))
 		if got := deadline.Time().Sub(s.Now()); err != nil || got != want {
 			t.Errorf("with commits of %v, the locks last %v, want %v: %v", commit, got, want, err)
+		}
+	}
+}
+
+// slowPrepares is a script whose clock advances with each prepare, by the next of its delays.
+type slowPrepares struct {
+	*script
+	delays  []time.Duration
+	elapsed time.Duration
+}
+
+func (s *slowPrepares) Now() time.Time { return s.script.Now().Add(s.elapsed) }
+
+func (s *slowPrepares) Decide(ctx context.Context, txn *logentry.Txn) error {
+	if txn.Parts[0].Command.Step.Kind == logentry.StepPrepare && len(s.delays) > 0 {
+		s.elapsed += s.delays[0]
+		s.delays = s.delays[1:]
+	}
+	return s.script.Decide(ctx, txn)
+}
+
+func TestMissedDeadlineIsRetriedUnlessBulk(t *testing.T) {
+	const prepare, abort, decide, commit = logentry.StepPrepare, logentry.StepAbort, logentry.StepDecide, logentry.StepCommit
+	for _, c := range []struct {
+		writes int
+		steps  []logentry.StepKind
+		err    error
+	}{
+		{base.HardMaxBatchOps, []logentry.StepKind{prepare, abort, prepare, decide, commit}, nil},
+		{base.HardMaxBatchOps + 1, []logentry.StepKind{prepare, abort}, base.ErrTooLarge},
+	} {
+		succeed := func(base.ShardID, *logentry.Command) logentry.Result { return logentry.Result{} }
+		s := &slowPrepares{script: &script{answer: succeed}, delays: []time.Duration{time.Minute}}
+		txn := onTwo(base.RequestID{}, base.Cond{})
+		large := &txn.Parts[1]
+		for position := 2; position < c.writes; position++ {
+			large.Command.Writes = append(large.Command.Writes, large.Command.Writes[0])
+			large.Positions = append(large.Positions, position)
+		}
+		err := (Coordinator{Shards: s}).Apply(testkit.Context(t), txn)
+		if !errors.Is(err, c.err) || IsNotApplied(err) != (c.err != nil) || !slices.Equal(s.steps, c.steps) {
+			t.Errorf("%d writes: %v after the steps %v, want %v after %v", c.writes, err, s.steps, c.err, c.steps)
 		}
 	}
 }
