@@ -91,7 +91,7 @@ func TestFound(t *testing.T) {
 	refused(t, place(map[base.GroupID][]string{CatalogGroup: a, 2: a}, node(0)), base.ErrInvalid, "or does not exist")
 	refused(t, place(map[base.GroupID][]string{CatalogGroup: {name(1)}}, node(0)), base.ErrInvalid, "not an active node")
 	refused(t, place(map[base.GroupID][]string{CatalogGroup: {name(0), name(0)}}, node(0)), base.ErrInvalid, "one node")
-	refused(t, place(map[base.GroupID][]string{CatalogGroup: a}, node(0), node(0)), base.ErrInvalid, "ids")
+	refused(t, place(map[base.GroupID][]string{CatalogGroup: a}, node(0), node(0)), base.ErrInvalid, "distinct IDs")
 	thief := node(1)
 	thief.Directory = dir(0)
 	refused(t, place(map[base.GroupID][]string{CatalogGroup: a}, node(0), thief), base.ErrInvalid, "contradict")
