@@ -8,6 +8,9 @@ import (
 // largerCache is the column of a node whose read cache holds the smaller data set twice: for gets and for scans.
 const largerCache = "384 MiB"
 
+// compactionWarmUpFactor lengthens the warm-up of scans on an overwritten store, so that it covers the compaction that they trigger.
+const compactionWarmUpFactor = 4
+
 // embeddedStore is one data set of the comparison with Badger and bbolt, and the loads that run on it.
 type embeddedStore struct {
 	fill  string
@@ -19,10 +22,12 @@ func (s *session) embedded() part {
 	read := "--clients 2 --warmup " + s.duration.String() // the caches need time to adapt to each load
 	get := func(row, keys string) load { return load{row, keys + "--mix get " + read} }
 	scan := func(row, keys string) load { return load{row, keys + "--mix scan " + read} }
+	agedScan := scan("Scan, overwritten", usual)
+	agedScan.flags += " --warmup " + (compactionWarmUpFactor * s.duration).String()
 	put := load{"Put of 4 KiB, 64 callers", s.keysFlag(150_000) + "--mix put --value-bytes 4096"}
 	stores := []embeddedStore{
 		{usual, []load{get("Get", usual), scan("Scan", usual)}},
-		{usual + "--aged", []load{get("Get, overwritten", usual), scan("Scan, overwritten", usual)}},
+		{usual + "--aged", []load{get("Get, overwritten", usual), agedScan}},
 		{large, []load{get("Get, 1.5 million keys", large), scan("Scan, 1.5 million keys", large)}},
 	}
 	p := part{
