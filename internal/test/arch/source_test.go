@@ -20,7 +20,7 @@ var allowedVars = map[string]string{
 	"replication/internal/raftnode.processLogs":        "the loggers of dragonboat belong to the process and can be set only once",
 	"replication/internal/raftnode.raftEntrySlice":     "a variable of dragonboat's that has no other way to be set",
 	"replication/internal/raftnode.raftFreeEntrySlice": "likewise",
-	"replication/internal/raftnode.entrySliceWas":      "what it was, for the test",
+	"replication/internal/raftnode.defaultEntrySlice":  "the value that dragonboat had, for a test",
 }
 
 // checkInterfacesOnly reports uses of a package beyond the identifiers that
