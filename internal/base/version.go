@@ -13,7 +13,7 @@ const ModulePath = "github.com/distributedcache/cache"
 
 // ModuleVersion is the version of this module. Between two releases it is the next version with the suffix -dev. It is a constant
 // because the build information of a program has no version for a source tree without git, or for a module at a local path.
-const ModuleVersion = "0.7.0-dev"
+const ModuleVersion = "0.7.0"
 
 // BuildInfo describes the running binary.
 type BuildInfo struct {
