@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -179,7 +180,7 @@ func (s *server) multiPut(w http.ResponseWriter, r *http.Request) error {
 		if repeated {
 			return batchJSON{Results: resultsJSON(results, false), Repeated: true, Warning: in.warning()}, nil
 		}
-		return batchJSON{Results: sumsJSON(ops, results), Warning: in.warning()}, nil
+		return batchJSON{Results: sumsJSON(in.Ops, results), Warning: in.warning()}, nil
 	})
 }
 
@@ -187,6 +188,8 @@ func (s *server) multiPut(w http.ResponseWriter, r *http.Request) error {
 // values that name none.
 func decodeBatch(body []byte, encoded bool, limit int) (ops []cache.Op, in multiPutJSON, err error) {
 	if !in.readCompact(body, limit) {
+		// An opJSON is large, so growing the list is expensive. The count is only an estimate.
+		in.Ops = make([]opJSON, 0, min(bytes.Count(body, []byte(`"op"`)), limit))
 		if err := strictjson.DecodeLimited(body, &in, limit); err != nil {
 			return nil, in, err
 		}
@@ -312,11 +315,10 @@ func numberOf(results []cache.Result) *int64 {
 }
 
 // sumsJSON is resultsJSON with the sums of the adds among the operations.
-func sumsJSON(ops []cache.Op, results []cache.Result) []resultJSON {
+func sumsJSON(ops []opJSON, results []cache.Result) []resultJSON {
 	out := resultsJSON(results, false)
-	asked, err := cache.DescribeOps(ops...)
 	for i := range out {
-		if err == nil && asked[i].Kind == "add" && out[i].Error == nil {
+		if ops[i].Op == "add" && out[i].Error == nil {
 			out[i].Sum = &results[i].Sum
 		}
 	}

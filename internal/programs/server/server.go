@@ -439,6 +439,9 @@ func findRoute(routes map[string]route, r *http.Request) route {
 	if strings.HasPrefix(path, consolePattern+"/") {
 		return routes[consolePattern]
 	}
+	if rt, ok := routes[path]; ok && !strings.Contains(path, "{") {
+		return rt
+	}
 	found := route{pattern: "other"}
 	for pattern, rt := range routes {
 		name, part, matches := matchPart(pattern, path)
@@ -450,12 +453,12 @@ func findRoute(routes map[string]route, r *http.Request) route {
 	return found
 }
 
-// matchPart reports whether a path fits a pattern, which may have one part in braces, and returns the name of the part and what
+// matchPart reports whether a path fits a pattern with one part in braces, and returns the name of the part and what
 // the path has there.
 func matchPart(pattern, path string) (name, part string, matches bool) {
 	before, rest, found := strings.Cut(pattern, "{")
 	if !found {
-		return "", "", path == pattern
+		return "", "", false
 	}
 	name, after, _ := strings.Cut(rest, "}")
 	escaped, starts := strings.CutPrefix(path, before)

@@ -2,7 +2,6 @@ package strictjson
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -16,15 +15,11 @@ type Key struct {
 	ambiguous string // the joined form, if it has several unescaped colons
 }
 
-// UnmarshalJSON implements json.Unmarshaler.
+// UnmarshalJSON implements json.Unmarshaler for Decode, which has already checked the syntax and the Unicode.
 func (k *Key) UnmarshalJSON(data []byte) (err error) {
 	*k = Key{}
 	if data[0] == '"' {
-		var joined string
-		if err := json.Unmarshal(data, &joined); err != nil {
-			return err
-		}
-		return k.SetJoined([]byte(joined))
+		return k.SetJoined(unquote(data))
 	}
 	type parts cache.Key // without UnmarshalText
 	if err := unmarshal(data, (*parts)(&k.Key)); err != nil {
