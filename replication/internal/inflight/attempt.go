@@ -38,8 +38,8 @@ const (
 	prepared                           // holds its locks, or may hold them; for the anchor: has decided
 )
 
-// run makes one attempt, and calls onLocked once no locks block it. If run returns a conflict, the attempt's locks are released
-// and the transaction must be retried. Otherwise the transaction has ended.
+// run makes one attempt, and calls onLocked once no locks block it. If run returns a conflict, the attempt's locks are released,
+// or about to be, and the transaction must be retried. Otherwise the transaction has ended.
 func (a *attempt) run(ctx context.Context, conflicts *Conflicts, onLocked func(*attempt) error) (*conflict, error) {
 	for {
 		err := a.prepareAndDecide(ctx)
@@ -58,7 +58,12 @@ func (a *attempt) run(ctx context.Context, conflicts *Conflicts, onLocked func(*
 		case blocked == nil:
 			err := onLocked(a)
 			return a.retry, err
-		case a.handovers > 0 && blocked.by != (logentry.Owner{}):
+		case blocked.by == (logentry.Owner{}):
+			// The deadline has passed, usually because disks are slow. Waiting for the abort would take several more syncs. The
+			// next attempt is queued behind it, and waits like any other transaction if it overtakes it.
+			a.startAbort(ctx)
+			return blocked, nil
+		case a.handovers > 0:
 			a.handovers--
 		case a.adopts(conflicts) || !mayWait:
 			a.abort(ctx)

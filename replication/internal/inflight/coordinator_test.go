@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -199,4 +200,35 @@ func TestMissedDeadlineIsRetriedUnlessBulk(t *testing.T) {
 			t.Errorf("%d writes: %v after the steps %v, want %v after %v", c.writes, err, s.steps, c.err, c.steps)
 		}
 	}
+}
+
+// deferredBackground is a script whose background work waits for the test.
+type deferredBackground struct {
+	*slowPrepares
+	work []func(context.Context)
+}
+
+func (s *deferredBackground) Background(_ context.Context, fn func(context.Context)) bool {
+	s.work = append(s.work, fn)
+	return true
+}
+
+// With syncs of two seconds, waiting for the abort made a batch miss a timeout of 30 seconds.
+func TestMissedDeadlineIsRetriedWithoutWaitingForTheAbort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		succeed := func(base.ShardID, *logentry.Command) logentry.Result { return logentry.Result{} }
+		s := &deferredBackground{slowPrepares: &slowPrepares{script: &script{answer: succeed}, delays: []time.Duration{2 * LockTimeout}}}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := (Coordinator{Shards: s}).Apply(ctx, onTwo(base.RequestID{}, base.Cond{})); err != nil {
+			t.Fatal(err)
+		}
+		for _, fn := range s.work {
+			fn(ctx)
+		}
+		want := []logentry.StepKind{logentry.StepPrepare, logentry.StepPrepare, logentry.StepDecide, logentry.StepAbort, logentry.StepCommit}
+		if !slices.Equal(s.steps, want) {
+			t.Errorf("the steps were %v, want %v", s.steps, want)
+		}
+	})
 }
