@@ -24,6 +24,7 @@ func (p *probes) handler(registry *prometheus.Registry) http.Handler {
 	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /readyz", p.whileServing(ready))
 	mux.HandleFunc("GET /can-stop/{node}", p.whileServing(canStop))
+	mux.HandleFunc("POST /upgrade/finalize", p.whileServing(finalizeUpgrade))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	for pattern, run := range map[string]job{
 		"POST /tables/{table}/build":             onTable(buildIndexes),
@@ -64,5 +65,12 @@ func canStop(s *store, w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 	} else if !check.OK {
 		http.Error(w, check.Reason, http.StatusConflict)
+	}
+}
+
+// finalizeUpgrade switches to the formats of the library's current release. Operators call it once all pods run that release.
+func finalizeUpgrade(s *store, w http.ResponseWriter, r *http.Request) {
+	if err := s.cache.Admin().FinalizeUpgrade(r.Context()); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 	}
 }
