@@ -74,25 +74,31 @@ func TestPaymentsThroughARestore(t *testing.T) {
 	}
 }
 
-// checkAudited requires an intact audit log that has the request ID of every payment.
+// checkAudited requires an intact audit log that has the request ID of every payment. The transaction of a rejected
+// payment fails its bounds, and so is recorded as not applied.
 func checkAudited(t *testing.T, dir string, l *load) {
 	if report, err := cache.VerifyAudit(t.Context(), dir); err != nil || len(report.Problems) > 0 {
 		t.Errorf("the audit log has the problems %q, %v", report.Problems, err)
 	}
-	applied, recorded := regexp.MustCompile(`"outcome":"applied".*"request":"(\w+)"`), map[string]bool{}
+	type record struct{ outcome, request string }
+	pattern, recorded := regexp.MustCompile(`"outcome":"([a-z ]+)".*"request":"(\w+)"`), map[record]bool{}
 	files, _ := filepath.Glob(filepath.Join(dir, "*.jsonl")) // the pattern is valid
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, match := range applied.FindAllSubmatch(text, -1) {
-			recorded[string(match[1])] = true
+		for _, match := range pattern.FindAllSubmatch(text, -1) {
+			recorded[record{string(match[1]), string(match[2])}] = true
 		}
 	}
-	for key := range l.payments {
-		if !recorded[key] {
-			t.Fatalf("payment %s is not among the %d in the audit log", key, len(recorded))
+	for key, p := range l.payments {
+		want := record{"applied", key}
+		if p.Status == rejected {
+			want.outcome = "not applied"
+		}
+		if !recorded[want] {
+			t.Fatalf("the %s payment %s is not among the %d records of the audit log", p.Status, key, len(recorded))
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestStreamOfAMillionEntries(t *testing.T) {
 	want(onTarget, "1", "DEL", "log")
 	want(onTarget, "[]", "KEYS", "*")
 
-	want(onSource, "3200", "XTRIM", "log", "MAXLEN", "~", 1000) // 100 pages
+	want(onSource, "9984", "XTRIM", "log", "MAXLEN", "~", 1000) // the pages of 32 entries that fit into 10,000
 	want(onSource, "1-1000000", "XADD", "log", "MAXLEN", 300_000, "1-*", "line", "last")
 	want(onSource, "300000", "XLEN", "log")
 	want(onSource, "99999", "XTRIM", "log", "MINID", "1-800000")
