@@ -43,6 +43,8 @@ const (
 	// exposedClients of each team keep working during a kill. Each leaves steps with an unknown outcome, and the
 	// search takes exponential time in their number.
 	exposedClients = 3
+	// manyShards gives a standalone server the shards of a cluster. The held watches are sized to widen the ranges of that many.
+	manyShards = "--shards=30"
 )
 
 // largeValue is what slow readers leave in their sockets.
@@ -380,7 +382,7 @@ func TestConcurrentHistoriesAreLinearizable(t *testing.T) {
 			t.Run(fmt.Sprintf("%d servers, audit log and kills %t", size, hard), func(t *testing.T) {
 				var flags []string
 				if hard {
-					flags = []string{"--auth", "--audit-dir", t.TempDir()}
+					flags = []string{"--auth", "--audit-dir", t.TempDir(), manyShards}
 				}
 				c := startCluster(t, server, size, false, flags...)
 				if violations := recordHistory(t, c, hard).check(t); len(violations) > 0 {
@@ -422,7 +424,7 @@ func buildFaultyServer(t *testing.T, file string, rightAndWrong ...string) strin
 
 // wantViolation fails unless the history of a server has a violation with some text.
 func wantViolation(t *testing.T, server, text string) {
-	violations := recordHistory(t, startCluster(t, server, 1, false), false).check(t)
+	violations := recordHistory(t, startCluster(t, server, 1, false, manyShards), false).check(t)
 	at := slices.IndexFunc(violations, func(v string) bool { return strings.Contains(v, text) })
 	if at < 0 {
 		t.Fatalf("none of %d violations says %q", len(violations), text)
