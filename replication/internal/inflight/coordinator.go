@@ -84,7 +84,7 @@ func (c Coordinator) Apply(ctx context.Context, txn *logentry.Txn) error {
 // runAttempts runs attempts until one has locked the transaction's keys on all shards without a conflict, and passes that
 // attempt to onLocked.
 func (c Coordinator) runAttempts(ctx context.Context, txn *logentry.Txn, kind logentry.StepKind, onLocked func(*attempt) error) error {
-	deadline := base.Version(0)
+	deadline, minTimeout := base.Version(0), time.Duration(0)
 	conflicts := Conflicts{Unclaim: txn.Unclaim, Order: txn.Order}
 	var turn *Turn
 	defer func() { turn.End(ctx) }()
@@ -105,7 +105,8 @@ func (c Coordinator) runAttempts(ctx context.Context, txn *logentry.Txn, kind lo
 		if a.order != nil {
 			a.order.Anchored(ctx, a.txn.Parts[a.txn.Anchor].Shard)
 		}
-		deadline = c.deadline(a.txn, c.lockTimeout(a.txn, kind), deadline)
+		timeout := max(c.lockTimeout(a.txn, kind), minTimeout)
+		deadline = c.deadline(a.txn, timeout, deadline)
 		a.parts = make([]participantState, len(a.txn.Parts))
 		a.owner = logentry.Owner{Txn: base.NewRequestID(), Anchor: a.txn.Parts[a.txn.Anchor].Shard, Deadline: deadline}
 		blocked, err := a.run(ctx, &conflicts, onLocked)
@@ -121,8 +122,11 @@ func (c Coordinator) runAttempts(ctx context.Context, txn *logentry.Txn, kind lo
 		if blocked == nil {
 			return err
 		}
-		if err := c.checkBulkDeadline(txn, blocked, deadline); err != nil {
-			return err
+		if c.bulkMissedDeadline(txn, blocked, deadline) {
+			if timeout == maxLockTimeout { // a retry would take as long, and each attempt stalls all other calls of its Raft groups
+				return NotApplied(fmt.Errorf("%w: the cluster could not lock %d keys in time, so nothing was applied", base.ErrTooLarge, txn.Writes()))
+			}
+			minTimeout = maxLockTimeout
 		}
 		if err := c.ResolveConflict(ctx, blocked.shard, blocked.by, &conflicts); err != nil {
 			return err
@@ -130,14 +134,10 @@ func (c Coordinator) runAttempts(ctx context.Context, txn *logentry.Txn, kind lo
 	}
 }
 
-// checkBulkDeadline returns an error if the prepares of a bulk transaction have outlasted its deadline. A retry would take as long,
-// and each attempt stalls all other calls of its Raft groups.
-func (c Coordinator) checkBulkDeadline(txn *logentry.Txn, blocked *conflict, deadline base.Version) error {
+// bulkMissedDeadline reports whether txn is a bulk transaction whose prepares have outlasted its deadline.
+func (c Coordinator) bulkMissedDeadline(txn *logentry.Txn, blocked *conflict, deadline base.Version) bool {
 	missedDeadline := blocked.by == (logentry.Owner{}) && base.VersionAt(c.Now()) > deadline
-	if !missedDeadline || txn.Writes() <= base.HardMaxBatchOps {
-		return nil
-	}
-	return NotApplied(fmt.Errorf("%w: the cluster could not lock %d keys in time, so nothing was applied", base.ErrTooLarge, txn.Writes()))
+	return missedDeadline && txn.Writes() > base.HardMaxBatchOps
 }
 
 // needsTurn reports whether a transaction should wait for its turn before the next attempt. One with a claim must not: it holds locks.

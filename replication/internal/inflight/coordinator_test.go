@@ -177,18 +177,21 @@ func (s *slowPrepares) Decide(ctx context.Context, txn *logentry.Txn) error {
 	return s.script.Decide(ctx, txn)
 }
 
-func TestMissedDeadlineIsRetriedUnlessBulk(t *testing.T) {
+func TestMissedDeadlineIsRetriedUnlessBulkHadTheLongest(t *testing.T) {
 	const prepare, abort, decide, commit = logentry.StepPrepare, logentry.StepAbort, logentry.StepDecide, logentry.StepCommit
+	const slow, late = maxLockTimeout - time.Second, time.Minute
 	for _, c := range []struct {
 		writes int
+		delays []time.Duration
 		steps  []logentry.StepKind
 		err    error
 	}{
-		{base.HardMaxBatchOps, []logentry.StepKind{prepare, abort, prepare, decide, commit}, nil},
-		{base.HardMaxBatchOps + 1, []logentry.StepKind{prepare, abort}, base.ErrTooLarge},
+		{base.HardMaxBatchOps, []time.Duration{late, late}, []logentry.StepKind{prepare, abort, prepare, abort, prepare, decide, commit}, nil},
+		{base.HardMaxBatchOps + 1, []time.Duration{slow, slow}, []logentry.StepKind{prepare, abort, prepare, decide, commit}, nil},
+		{base.HardMaxBatchOps + 1, []time.Duration{slow, late}, []logentry.StepKind{prepare, abort, prepare, abort}, base.ErrTooLarge},
 	} {
 		succeed := func(base.ShardID, *logentry.Command) logentry.Result { return logentry.Result{} }
-		s := &slowPrepares{script: &script{answer: succeed}, delays: []time.Duration{time.Minute}}
+		s := &slowPrepares{script: &script{answer: succeed}, delays: c.delays}
 		txn := onTwo(base.RequestID{}, base.Cond{})
 		large := &txn.Parts[1]
 		for position := 2; position < c.writes; position++ {
