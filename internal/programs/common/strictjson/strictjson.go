@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 
 	"github.com/distributedcache/cache"
 )
@@ -44,7 +43,6 @@ func DecodeLimited(data []byte, dst any, maxEntries int) error {
 		return invalidf("the input is empty; expected a JSON object")
 	}
 	c := newChecker(data, maxEntries)
-	defer c.release()
 	if f := c.check(); f != nil {
 		return f.in(data)
 	}
@@ -69,32 +67,14 @@ func unmarshal(data []byte, dst any) error {
 // checker finds what Decode refuses, except unknown names and wrong types. Its decoder refuses invalid syntax, invalid Unicode
 // and duplicate names.
 type checker struct {
-	jsontext.Decoder
-	input      bytes.Buffer // reads data without copying it
+	*jsontext.Decoder
 	data       []byte
 	maxEntries int
 	tooLong    error // for the first list with more than maxEntries
 }
 
-// checkers holds unused checkers. For a small request, allocating a decoder costs half as much as the check.
-var checkers = sync.Pool{New: func() any { return new(checker) }}
-
-// newChecker returns a checker of data. The caller must release it.
 func newChecker(data []byte, maxEntries int) *checker {
-	c := checkers.Get().(*checker)
-	c.reset(data, maxEntries)
-	return c
-}
-
-func (c *checker) reset(data []byte, maxEntries int) {
-	c.input, c.data, c.maxEntries, c.tooLong = *bytes.NewBuffer(data), data, maxEntries, nil
-	c.Reset(&c.input)
-}
-
-// release returns the checker to the pool, without a reference to its data.
-func (c *checker) release() {
-	c.reset(nil, 0)
-	checkers.Put(c)
+	return &checker{Decoder: jsontext.NewDecoder(bytes.NewBuffer(data)), data: data, maxEntries: maxEntries}
 }
 
 func (c *checker) check() *fault {
